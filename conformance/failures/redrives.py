@@ -86,7 +86,7 @@ def test_rule50_the_remedies_bring_a_dead_letter_from_a_trash_to_its_worker(brok
     client.declare(1, "dead")
     drop(broker, "work", [1, 2], arguments=TO_DEAD, requeue=False)
     await_ready(broker, "dead", 2)
-    lossy = {"message-ttl": 1, "dead-letter-exchange": "missing"}
+    lossy = {"max-length": 0, "dead-letter-exchange": "missing"}
     broker.api("policies/%2F/tidy", {"pattern": "^dead$", "definition": lossy}, "PUT")
     await_trash(broker, "dead", 2)
     broker.api("policies/%2F/tidy", method="DELETE")

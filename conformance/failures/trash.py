@@ -160,8 +160,8 @@ def test_a_retry_pushes_no_message_out_of_a_full_queue(broker):
     assert stored(broker, "QUEUE", "any") + stored(broker, "q") == list(range(5, 20))
 
 
-@pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])
-def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker, limit):
+def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker):
+    limit = {"max-length": 0}
     broker.start()
     for name in ("shop", "mail"):
         broker.api("retry-rules/%2F/" + name, {"pattern": "^" + name, "dead_letter_queue": "failed-" + name}, "PUT")
@@ -176,8 +176,18 @@ def test_a_policy_for_all_queues_costs_a_rule_no_dead_letter(broker, limit):
     assert sorted(concerns(broker)) == [("dropped", "failed-mail", "action"), ("dropped", "failed-shop", "action")]
 
 
-@pytest.mark.parametrize("limit", [{"max-length": 0}, {"message-ttl": 1}])
-def test_a_policy_for_all_queues_costs_an_override_no_dead_letter(broker, limit):
+def test_a_policys_ttl_drops_a_later_dead_letter_and_spares_the_earlier_ones(broker):
+    broker.start().api("retry-rules/%2F/shop", {"pattern": "^shop", "dead_letter_queue": "failed"}, "PUT")
+    drop(broker, "shop", range(3))
+    until(lambda: figures(broker, "failed")["messages"] == 3, "the letters did not arrive")
+    broker.api("policies/%2F/own", {"pattern": "^failed$", "definition": {"message-ttl": 1}}, "PUT")
+    drop(broker, "shop", [3])
+    await_trash(broker, "failed", 1)
+    assert figures(broker, "failed")["messages"] == 3 and concerns(broker).count(("dropped", "failed", "action")) == 1
+
+
+def test_a_policy_for_all_queues_costs_an_override_no_dead_letter(broker):
+    limit = {"max-length": 0}
     broker.start()
     for name in ("shop", "mail"):
         connect(broker).declare(1, name, NO_RETRY)

@@ -188,16 +188,15 @@ def test_a_purge_of_the_companion_or_of_a_group_is_kept_too(broker):
     assert stored(broker, "q", "discarded") == [0, 1, 2, 3]
 
 
-@pytest.mark.parametrize("limit, harmed", [({"message-ttl": 1}, [0, 1]), ({"expires": 1}, [0, 1])])
-def test_a_policy_that_removes_planned_jobs_or_retries_needs_attention(broker, limit, harmed):
+def test_a_policy_that_removes_planned_jobs_or_retries_needs_attention(broker):
     fill(broker.start())
-    policy(broker, limit)
+    policy(broker, {"expires": 1})
     until(lambda: len(stored(broker, "q")) == 4, "the jobs are not in the trash")
     broker.api("policies/%2F/tidy", method="DELETE")
     assert alarms(broker) == [("dropped", "q")] and stored(broker, "q", "discarded") == [2, 3]
     remedy = next(item["text"] for item in broker.api("attention")["items"] if item["kind"] == "dropped")
     Rig(broker).run(*undo_in(remedy))
-    assert stored(broker, "q", "ready") + stored(broker, "q", "planned") == harmed and alarms(broker) == []
+    assert stored(broker, "q", "ready") + stored(broker, "q", "planned") == [0, 1] and alarms(broker) == []
 
 
 def test_the_messages_of_a_deleted_exchange_keep_their_time(broker):

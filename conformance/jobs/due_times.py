@@ -292,7 +292,7 @@ def test_j8_limits(rig: Rig) -> None:
     rig.take("full", "now")
     rig.take("full", "later")
 
-    rig.declare("q", KINDS["ordered"])
+    rig.declare("q", {**KINDS["ordered"], "x-dead-letter-exchange": "amq.fanout"})
     rig.publish("q", "expires", in_ms(HOUR_MS), "k", expiration="50")
     rig.publish("q", "behind", key="k")
     rig.channel.basic_ack(rig.take("q", "behind"))
@@ -333,9 +333,37 @@ def test_the_log_counts_the_held_dead_letters_that_end_with_an_unused_queue(rig:
     rig.broker.logged("is deleted by .*expires with 1 message.*of which 1 are")
 
 
+@pytest.mark.parametrize("arguments, more", [
+    ({"x-message-ttl": 1}, {}), ({}, {"expiration": "1"})], ids=["queue", "own"])
+def test_j8_a_ttl_starts_at_the_due_time(rig: Rig, arguments: Any, more: Any) -> None:
+    rig.declare("q", arguments)
+    rig.publish("q", "later", in_ms(HOUR_MS), **more)
+    for round_ in 1, 2:
+        rig.publish("q", "now", **more)
+        rig.expect("q", discarded_messages=round_, messages_planned=1)
+        rig.broker.stop()
+        rig.start()
+    assert "expires before it is due" not in rig.broker.log()
+
+
+def test_j8_a_job_that_still_expires_before_it_is_due_needs_attention(rig: Rig) -> None:
+    rig.declare("q", {"x-message-ttl": 1})
+    rig.publish("q", "later", in_ms(HOUR_MS))
+    rig.api("queues/%2F/q/flow", {"job_id_by": "message-id"}, "PUT")   # The TTL now counts from the arrival.
+    rig.expect("q", trash_messages=1)
+    assert ("dropped", "q") in [(item["kind"], item["queue"]) for item in rig.api("attention")["items"]]
+
+
+def test_j8_a_wait_queue_passes_a_planned_job_on(rig: Rig) -> None:
+    rig.declare("q")
+    rig.declare("wait", {"x-message-ttl": 1, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "q"})
+    rig.publish("wait", "later", in_ms(HOUR_MS))
+    rig.expect("q", messages_planned=1)
+
+
 def test_j8_the_log_warns_of_a_job_that_expires_before_it_is_due(rig: Rig) -> None:
     for queue, due_in_ms in ("in-time", HOUR_MS), ("too-late", 3 * HOUR_MS):
-        rig.declare(queue, {"x-message-ttl": 2 * HOUR_MS})
+        rig.declare(queue, {"x-message-ttl": 2 * HOUR_MS, "x-dead-letter-exchange": "amq.fanout"})
         rig.publish(queue, "later", in_ms(due_in_ms))
     rig.broker.logged("too-late.* expires before it is due")
     assert rig.broker.log().count("expires before it is due") == 1

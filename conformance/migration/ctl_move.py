@@ -276,7 +276,7 @@ def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:
     for queue in "routed", "longer", "backlog":
         s.api("PUT", "queues/%2F/" + queue, {"durable": True})
     publish(s.broker, "backlog")
-    policy(s.old, "there", "^backlog$", 0, {"message-ttl": 1})
+    policy(s.old, "there", "^backlog$", 0, {"max-length": 0})
     before = s.api("GET", "definitions")
     for options in ["--dry-run"], list[str]():
         err = s.move(*options, status=REFUSED)[1]
@@ -294,9 +294,9 @@ def it_reads_a_policys_pattern_as_the_broker_does(s: Site) -> None:
     publish(s.broker, "backlog")
     until(lambda: s.length("backlog") == 1, "the queue shows its message")
     for pattern in "(?i)^BACKLOG$", "(?<!audit)log$", r"^[\w-.]+$", r"\Aback", r"^\p{L}+$":
-        policy(s.old, "there", pattern, 0, {"message-ttl": 1})
+        policy(s.old, "there", pattern, 0, {"max-length": 0})
         contains(s.move(status=REFUSED)[1], "'backlog' in vhost '/': it has messages")
-        check(s.length("backlog") == 1, f"the policy with {pattern} has expired the message")
+        check(s.length("backlog") == 1, f"the policy with {pattern} has removed the message")
 
 
 def no_kind_of_policy_takes_messages_that_are_here(s: Site) -> None:
@@ -310,13 +310,14 @@ def no_kind_of_policy_takes_messages_that_are_here(s: Site) -> None:
         return s.length("ready") == s.length("log") == s.api("GET", "queues/%2F/retrying")["messages_delayed"] == 1
     until(all_are_here, "each queue has its message")
     for kind, queue, key, value in (
-            ("operator-policies", "ready", "message-ttl", 1), ("operator-policies", "log", "max-length-bytes", 1),
-            ("policies", "retrying", "message-ttl", 1), ("operator-policies", "retrying", "expires", 1),
+            ("operator-policies", "ready", "max-length", 0), ("operator-policies", "log", "max-length-bytes", 1),
+            ("policies", "retrying", "max-length", 0), ("operator-policies", "retrying", "expires", 1),
             ("policies", "log", "max-age", "1h"), ("policies", "log", "max-length-bytes", 1)):
         s.old.api(kind + "/%2F/p", {"pattern": queue, "definition": {key: value}}, "PUT")
         for options in ["--dry-run"], list[str]():
             contains(s.move(*options, status=REFUSED)[1], f"'{queue}' in vhost '/': it has", f"policy 'p' {key}")
         s.old.api(kind + "/%2F/p", method="DELETE")
+    policy(s.old, "later", "ready|retrying", 0, {"message-ttl": 1})   # It leaves a backlog alone.
     policy(s.old, "longer", "log", 0, {"max-age": "1M"})
     policy(s.old, "skipped", "log", 1, {"max-length-bytes": 1, "overflow": "drop-head"})
     # A stream's messages do not move, so the one here may keep its own for a shorter time.

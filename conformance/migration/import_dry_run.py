@@ -183,7 +183,8 @@ def test_it_leaves_no_trace_and_shows_no_secret(rig: Rig) -> None:
              "would create permissions of user 'max' in vhost 'new'", "would create retry rule 'logged'",
              "would change user 'max': another password_hash, tags [\"management\"] instead of []",
              "would create policy 'short' in vhost '/'", "queue 'jobs' in vhost '/' would get policy \"short\"",
-             "queue 'jobs' in vhost '/' can lose messages: message-ttl would be 1 instead of none", "it holds 2 ready")
+             "queue 'jobs' in vhost '/' can lose messages: message-ttl would be 1 instead of none for later",
+             "it holds 2 ready")
     contains(err, "nothing was imported", "create 8 objects and change 1", "1 queue that can lose")
     contains(dry_run(rig, {"users": [{"name": "kim", "tags": "monitoring"}]})[0],
              "would change user 'kim': it would lose its password")

@@ -510,13 +510,13 @@ def test_the_dry_run_sees_a_poller_and_a_lost_limit(rabbit: RabbitMQ, broker: Br
 
 
 def test_rabbitmqs_operator_policy_takes_no_message_here(rabbit: RabbitMQ, broker: Broker, old: str) -> None:
-    rabbit.api("operator-policies/case/short", {"pattern": "(?i)^OWN", "definition": {"message-ttl": 1}}, "PUT")
+    rabbit.api("operator-policies/case/short", {"pattern": "(?i)^OWN", "definition": {"max-length": 1}}, "PUT")
     broker.api("vhosts/case", {}, "PUT")
     fill(f"amqp://guest:guest@127.0.0.1:{broker.amqp}/case", "own", "classic", 3)
     until(lambda: broker.api("queues/case/own")["messages"] == 3, "the queue shows its messages")
     result = subprocess.run(move_command(rabbit, broker, old), capture_output=True, text=True,
                             stdin=subprocess.DEVNULL, timeout=WAIT_S)
-    contains(result.stderr, "'own'", "operator policy 'short' message-ttl")
+    contains(result.stderr, "'own'", "operator policy 'short' max-length")
     check(result.returncode == 1 and broker.api("queues/case/own")["messages"] == 3, result)
 
 

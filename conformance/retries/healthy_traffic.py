@@ -80,12 +80,17 @@ def test_what_a_limit_removes_from_healthy_traffic_is_discarded(rig, arguments):
 
 def test_a_limit_dead_letters_a_message_that_has_failed(rig):
     queue = Protected(rig, {})
-    queue.fail("failed")
-    queue.publish("healthy")
     rig.run("set_policy", "short", "^positions$", '{"message-ttl": 1}')
+    held: list[int] = []
+    queue.channel.basic_qos(prefetch_count=1)
+    queue.channel.basic_consume("positions", lambda _, method, *rest: held.append(method.delivery_tag))
+    queue.publish("failed")
+    until(lambda: queue.channel.connection.process_data_events() or held, "the worker gets the message")
+    queue.publish("healthy")
+    until(lambda: queue.listed("discarded") == ["healthy"], "the trash has the healthy message")
+    queue.channel.basic_nack(held[0])
     until(lambda: queue.listed("dead"), "the failed message expires")
     assert queue.listed("ready") + queue.listed("dead") + queue.listed("dropped") == ["failed"]
-    until(lambda: queue.listed("discarded") == ["healthy"], "the trash has the other one")
 
 
 def test_the_trash_keeps_what_a_limit_removes_under_an_open_breaker(rig):

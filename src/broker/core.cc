@@ -217,7 +217,7 @@ void Core::queue_ended(QueueHandle& queue) {
 
 void Core::remove_stored_queue(QueueId id) {
   store.remove_queue_directory(id, [all = &definitions, id] {
-    all->write({{}, {definition::tombstone_key(id)}}, [] {});
+    all->write({{}, {definition::tombstone_key(id), StoredTtls::key_of(id)}}, [] {});
   });
 }
 

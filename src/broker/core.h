@@ -20,6 +20,7 @@
 #include "broker/registry/sliced_work.h"
 #include "broker/stored/failed_job_pages.h"
 #include "broker/stored/held_back.h"
+#include "broker/stored/stored_ttls.h"
 #include "broker/stored/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/login_guard.h"
@@ -97,6 +98,7 @@ struct Core {
   SlowHashes slow_hashes;  // Its answers use the members above, so it ends before them.
   std::shared_ptr<AuditPort> audit;
   StoredFailedJobs failed_jobs;
+  StoredTtls ttls;
   std::map<std::string, std::string> stored_records;  // until RecordOperations hands them over
 
   std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},

@@ -58,6 +58,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   }
   void close_move(const Origin& origin) override { tell<&AwakeQueue::close_move>(origin); }
   void apply(QueueSettings settings) override { tell<&AwakeQueue::apply>(std::move(settings)); }
+  void await_settings(const std::function<void()>& done) override {
+    tell<&AwakeQueue::await_settings>(done);
+  }
   void consumers(std::function<void(std::vector<ConsumerInfo>)> done) override {
     run([done = std::move(done)](AwakeQueue& queue) { done(queue.consumer_infos()); });
   }

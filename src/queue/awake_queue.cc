@@ -67,8 +67,8 @@ bool AwakeQueue::other_parts_idle() const {
   return answers_.idle() && queue_.idle() && lanes_.idle() && work_.idle() && !flow_ &&
          dead_letters_.idle() && expiry_.idle() && jobs_.idle() && waiting_.idle() &&
          retries_.idle() && settlement_.idle() && auto_deletion_.idle() && gets_.empty() &&
-         intake_.idle() && late_commands_.empty() && !need_waiter_ && figures_.ages.idle() &&
-         (!withdrawals_ || withdrawals_->idle()) && (!ids_ || ids_->idle());
+         backlog_.idle() && intake_.idle() && late_commands_.empty() && !need_waiter_ &&
+         figures_.ages.idle() && (!withdrawals_ || withdrawals_->idle()) && (!ids_ || ids_->idle());
 }
 
 SleepingQueue AwakeQueue::fall_asleep(std::function<void()> ask_for_turn) {
@@ -92,7 +92,7 @@ void AwakeQueue::let_go() {
 }
 
 void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
-  recover_queue(parts(), origins);
+  recover_queue(parts(), backlog_, origins);
 }
 
 void AwakeQueue::start() {
@@ -219,10 +219,9 @@ void AwakeQueue::apply(QueueSettings settings) {
     return;
   const bool needs_turn = settings_at_rest(settings) != settings_at_rest(queue_.settings());
   const bool counted_before = queue_.counts_deliveries();
-  const uint64_t ttl_before_ms = queue_.ttl_ms();
   const bool refused_before = refuses_when_full(queue_.settings());
   const bool had_groups = queue_.has_groups();
-  queue_.set_settings(std::move(settings));
+  const bool moves_expiries = backlog_.apply(std::move(settings));
   make_flow();
   if (flow_) {
     queue_.refresh_time();
@@ -232,12 +231,12 @@ void AwakeQueue::apply(QueueSettings settings) {
   if (withdrawals_) queue_.schedule();
   if (queue_.has_groups() && !had_groups) dead_letters_.log_all_deaths();
   if (queue_.counts_deliveries() && !counted_before) settlement_.begin_counting();
-  if (!needs_turn) return;
+  if (!needs_turn && !moves_expiries) return;
   if (refuses_when_full(queue_.settings()) && !refused_before) {
     for (Lane* lane : lanes_.all()) lane->admit_all();
   }
-  if (queue_.ttl_ms() != ttl_before_ms) {
-    expiry_.watch_again();
+  if (moves_expiries) {
+    expiry_.note_new_rules();
     retime_waiting(parts());
   }
   auto_deletion_.watch();

@@ -12,6 +12,7 @@
 #include "queue/ids/job_ids.h"
 #include "queue/intake.h"
 #include "queue/queue_parts.h"
+#include "queue/ready/backlog.h"
 #include "queue/stream/queue_need.h"
 #include "tarrymq/queue/failures.h"
 #include "tarrymq/runtime/shared_value.h"
@@ -111,6 +112,7 @@ class AwakeQueue {
   void grant(ConsumerId id, uint32_t credits) { deliveries_.grant(id, credits); }
   void arrived(ConsumerId id, uint64_t bytes) { deliveries_.note_arrived(id, bytes); }
   void apply(QueueSettings settings);
+  void await_settings(std::function<void()> done) { backlog_.await(std::move(done)); }
   std::vector<ConsumerInfo> consumer_infos() const { return consumers_.infos(); }
   QueueLook look();
   void await_room(Consumers::RoomWaiter done) {
@@ -190,6 +192,7 @@ class AwakeQueue {
   // Each part may use only those above it.
   QueueContext queue_;
   Lanes lanes_{queue_};
+  Backlog backlog_{queue_, lanes_};
   WorkShare work_{queue_};
   Answers answers_{queue_};
   Consumers consumers_{queue_.identity.single_active_consumer,

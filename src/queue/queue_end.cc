@@ -128,6 +128,7 @@ void AwakeQueue::end() {
   jobs_.end();
   retries_.end();
   settlement_.end();
+  backlog_.end();
   close_parts();
   const uint64_t kept = fills_trash ? dead_letters_.rescue_all(expires_by_policy_) : 0;
   dead_letters_.lose_deleted(messages - std::min(messages, kept));

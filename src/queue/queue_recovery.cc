@@ -24,8 +24,10 @@ void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<Messa
 
 }  // namespace
 
-void recover_queue(const QueueParts& parts, std::vector<std::pair<Origin, QueueId>>& origins) {
+void recover_queue(const QueueParts& parts, Backlog& backlog,
+                   std::vector<std::pair<Origin, QueueId>>& origins) {
   parts.queue.refresh_time();
+  backlog.begin_recovery();
   for (uint16_t priority = 0; priority <= parts.queue.identity.max_priority; ++priority) {
     const auto number = static_cast<uint8_t>(priority);
     auto log = parts.lanes.recover_log(
@@ -34,8 +36,10 @@ void recover_queue(const QueueParts& parts, std::vector<std::pair<Origin, QueueI
     if (!log) return;  // Store::unopened_log() says why, and the start is refused.
     for (const RecoveredOrigin& found : (*log)->recovered_origins())
       origins.emplace_back(found.origin, parts.queue.id);
+    backlog.recover(**log);
     recover_lane(parts, number, std::move(*log));
   }
+  backlog.end_recovery();
 }
 
 bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,

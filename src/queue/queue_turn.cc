@@ -18,6 +18,7 @@ void AwakeQueue::run_turn() {
   if (queue_.ending()) return continue_ending();
 
   // 1. Finish what earlier turns and recovery have left.
+  backlog_.begin_turn();
   work_.begin_turn(queue_.counts[Figure::published]);
   if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
   retries_.begin_turn();
@@ -63,6 +64,7 @@ void AwakeQueue::run_turn() {
   dead_letters_.trash_way().end_turn();
   if (held().all() == 0) {
     lanes_.note_empty();
+    backlog_.note_empty();
     jobs_.note_empty();
   }
   figures_.publish(parts());

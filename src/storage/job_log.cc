@@ -145,6 +145,7 @@ Fetch LogReader::remember(Segment& segment, Position& from, Fetched& out) {
   if (gone) {
     out = {decode_record(at.bytes, at.head), place};
     out.record.body = {};
+    out.record.persistent |= place.ordinal < segment.notes.kept_below;
   } else {
     fill(segment, place.ordinal, place.offset, at, out);
     // A new leader may have an unconfirmed record without its body. Its repetition is needed then.

@@ -14,6 +14,7 @@ from typing import Callable
 
 import pytest
 
+import cases_backlogs
 import cases_clients
 import cases_disks
 import cases_etcd
@@ -45,7 +46,7 @@ def every_row_has_a_test(_: Cluster) -> None:
 
 
 MODULES = (cases_etcd, cases_disks, cases_operators, cases_process, cases_failover, cases_clients, cases_links,
-           cases_link_cuts, cases_schedules, cases_streams, cases_trash)
+           cases_link_cuts, cases_schedules, cases_streams, cases_trash, cases_backlogs)
 # A case is a function that takes only a cluster and returns nothing.
 CASES: dict[str, Callable[[Cluster], None]] = {
     name: function

@@ -24,7 +24,7 @@ def test_a_flood_of_drops_fits_into_128_mib(broker):
             wire.publish(1, "", "q", b"%d" % number)
             if number % 2000 == 0 or number == count:
                 wire.call(1, 90, 20, b"", (90, 21))   # Only what is committed has to survive the kill.
-        broker.api("policies/%2F/slip", {"pattern": "q", "definition": {"message-ttl": 1}}, "PUT")
+        broker.api("policies/%2F/slip", {"pattern": "q", "definition": {"max-length": 0}}, "PUT")
         until(lambda: kept_and_lost(broker, "q")[0] > 0, "nothing is dropped")
         broker.kill()
         await_trash(broker.start(), "q", count)

@@ -61,11 +61,11 @@ def bind_queues(wire: Wire, count: int) -> list[str]:
     return names
 
 
-def expiry(broker: Broker, wire: Wire, ends: list[str], count: int) -> Load:
-    """Returns a load that expires everything in the source queues at once."""
+def eviction(broker: Broker, wire: Wire, ends: list[str], count: int) -> Load:
+    """Returns a load that dead-letters everything in the source queues at once."""
     def load() -> None:
-        policy = {"pattern": "^source", "definition": {"message-ttl": 1}}
-        broker.api("policies/%2F/expire", policy, "PUT")
+        policy = {"pattern": "^source", "definition": {"max-length": 0}}
+        broker.api("policies/%2F/evict", policy, "PUT")
         for end in ends:
             wait_for_depth(wire, end, count)
     return load
@@ -78,7 +78,7 @@ def chain(length: int, count: int, broker: Broker, divisor: int) -> Load:
     wire.declare(1, "end")
     send(wire, "", "source0", count // divisor)
     wait_for_depth(wire, "source0", count // divisor)
-    return expiry(broker, wire, ["end"], count // divisor)
+    return eviction(broker, wire, ["end"], count // divisor)
 
 
 def many_queues(broker: Broker, divisor: int) -> Load:
@@ -88,7 +88,7 @@ def many_queues(broker: Broker, divisor: int) -> Load:
         wire.declare(1, f"source{n}", dead_letters_to("end"))
         send(wire, "", f"source{n}", count)
     wait_for_depth(wire, f"source{queues - 1}", count)
-    return expiry(broker, wire, ["end"], queues * count)
+    return eviction(broker, wire, ["end"], queues * count)
 
 
 def letter_fan_out(broker: Broker, divisor: int) -> Load:
@@ -97,7 +97,7 @@ def letter_fan_out(broker: Broker, divisor: int) -> Load:
     wire.declare(1, "source", {"x-dead-letter-exchange": "amq.fanout"})
     send(wire, "", "source", count, 50_000)
     wait_for_depth(wire, "source", count)
-    return expiry(broker, wire, targets, count)
+    return eviction(broker, wire, targets, count)
 
 
 def publisher_fan_out(broker: Broker, divisor: int) -> Load:
@@ -180,7 +180,7 @@ def measure(broker: Broker, load: Load, workers: int, interval_s: float = INTERV
 SCENARIOS: dict[str, Scenario] = {
     "chain of 20": functools.partial(chain, 20, 100_000),
     "chain of 5": functools.partial(chain, 5, 500_000),
-    "many queues expire": many_queues,
+    "many queues dead-letter": many_queues,
     "dead letters fan out": letter_fan_out,
     "publishes fan out": publisher_fan_out,
     "drop-head": drop_head,

@@ -172,7 +172,7 @@ TEST_F(SlicedChange, AVhostIsWholeOrGoneAfterACrash) {
     for (const char* kind : {"queue", "binding"}) EXPECT_EQ(stored(disk, kind), kept * kQueues);
     for (const char* kind : {"exchange", "policy", "permission"})
       EXPECT_EQ(stored(disk, kind), kept) << kind;
-    EXPECT_EQ(stored(disk, "parameter"), 4 + 2 * kept);
+    EXPECT_EQ(stored(disk, "parameter"), 5 + 2 * kept);  // One is the mark of StoredTtls.
     EXPECT_EQ(after.parameters->list().size(), 4 + 2 * kept);
     EXPECT_EQ(after.queues->list({}).size(), kept * kQueues);
     EXPECT_EQ(disk.files->list("/d/queues")->size(), kept);

@@ -193,6 +193,14 @@ struct RecordingSink final : DeliverySink {
 
 /// A dead-letter router that keeps the letters and answers what it is told to.
 struct RecordingLetters final : DeadLetterSink {
+  std::map<uint64_t, TtlHistory> ttls;
+  std::optional<TtlHistory> take_ttls(QueueId queue) override {
+    return ttls.contains(queue.value) ? std::optional(ttls[queue.value]) : std::nullopt;
+  }
+  void store_ttls(QueueId queue, const TtlHistory& history) override {
+    ttls[queue.value] = history;
+  }
+
   struct Letter {
     QueueHandle* source;
     uint64_t token;
@@ -259,12 +267,14 @@ class QueueWorld : public ::testing::Test {
     shard_ = std::make_unique<Shard>(ShardId(0), clock_);
     queues_ = std::make_unique<QueueShard>(*shard_, *store_);
     letters_ = std::make_unique<RecordingLetters>();
+    letters_->ttls = stored_ttls_;
     queues_->set_dead_letter_sink(*letters_);
     queues_->add_sink(kConnection, sink_);
   }
   void shut() {
     queue_.reset();
     queues_.reset();
+    if (letters_) stored_ttls_ = letters_->ttls;
     letters_.reset();
     shard_.reset();
     store_.reset();
@@ -465,6 +475,7 @@ class QueueWorld : public ::testing::Test {
   std::unique_ptr<Shard> shard_;
   std::unique_ptr<QueueShard> queues_;
   std::unique_ptr<RecordingLetters> letters_;
+  std::map<uint64_t, TtlHistory> stored_ttls_;  // They outlast a restart, as the definitions do.
   std::shared_ptr<QueueHandle> queue_;
   QueueIdentity identity_{.vhost = "/", .name = "q"};
   QueueSettings settings_;

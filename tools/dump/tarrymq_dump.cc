@@ -81,7 +81,7 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
               body_size(r.bytes.data(), r.head));
   std::string body(as_text(view.body.bytes()));
   if (r.head.has_body_file()) {
-    const BodyReference file = body_reference(r.bytes.data(), r.head);
+    const BodyReference file = r.body_file();
     std::printf(" in %s", file.name().substr(1).c_str());
     // One more byte than wanted shows that the body goes on.
     const size_t bytes = std::min<size_t>(wanted.body_bytes, file.size) + 1;
@@ -91,7 +91,7 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
   if (r.delivered) std::printf(", delivered before");
   if (r.state == State::parked) std::printf(", due %" PRIu64, r.due_ms);
   if (view.ttl_ms != kNoTtl) std::printf(", ttl %u ms", view.ttl_ms);
-  if (!view.persistent) std::printf(", transient");
+  if (!view.persistent && !r.kept) std::printf(", transient");
   if (r.has_origin) {
     std::printf(", moved from queue %016" PRIx64 " lane %u record %08x/%u", r.origin.queue.value,
                 r.origin.lane, r.origin.segment, r.origin.ordinal);
@@ -104,7 +104,7 @@ void print_record(const InspectedRecord& r, const Wanted& wanted) {
 /// Only the body of a message that a start would bring back has to be there.
 void verify_body_file(const InspectedRecord& r, const Wanted& wanted, Totals& totals) {
   if (!r.head.has_body_file() || r.state == State::gone) return;
-  const BodyReference file = body_reference(r.bytes.data(), r.head);
+  const BodyReference file = r.body_file();
   if (!file.persistent()) return;
   const BodyFile::Read read = verify_body(posix_file_system(), wanted.data_dir, file, 0, file.size);
   if (read.failure.empty()) return;

@@ -3,12 +3,14 @@
 #include <cstdint>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/queue/trash.h"
+#include "tarrymq/queue/ttl_history.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/storage/record.h"
 
@@ -91,6 +93,9 @@ class DeadLetterSink {
                             std::vector<StreamPlace> /*erased*/, Task then) {
     if (then) then();
   }
+  /// Returns what the start has found, once. Without it, the present TTL applies to all messages.
+  virtual std::optional<TtlHistory> take_ttls(QueueId /*queue*/) { return {}; }
+  virtual void store_ttls(QueueId /*queue*/, const TtlHistory& /*ttls*/) {}
   /// Returns the pages that the start has found, once.
   virtual FailedJobPages take_failed_jobs(QueueId /*queue*/) { return {}; }
   /// Gives them back just before queue_removed(), so that they can stay with the queue's trash.

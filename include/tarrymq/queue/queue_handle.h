@@ -116,6 +116,9 @@ class QueueHandle {
   // -- Commands that any thread may give. `done` runs once, on the queue's shard.
   /// Replaces the settings after a policy or a retry override has changed.
   virtual void apply(QueueSettings settings) = 0;
+  /// Waits until the queue has taken the settings that this thread has sent, and has stored the
+  /// backlog if they ask for that. A queue that owes nothing may call `done` on any thread.
+  virtual void await_settings(const std::function<void()>& done) { done(); }
   virtual void consumers(std::function<void(std::vector<ConsumerInfo>)> done) = 0;
   virtual void look(std::function<void(QueueLook)> done) = 0;
   /// Waits until the consumers have room that the queue cannot fill, and tells `done` for how many

@@ -187,9 +187,10 @@ class MessageLog {
     bool small_segments = false;
     /// Names the vhost and the queue, for log lines. It is called on the log's shard.
     std::function<std::string()> label = [] { return std::string("a queue"); };
-    std::string_view vhost;              // whose share of the memory it uses; it outlives the log
-    uint64_t queue_ttl_ms = UINT64_MAX;  // of the queue, for when waits end that recovery finds
-    uint32_t window_ms = 0;              // see JobLog::set_window()
+    std::string_view vhost;  // whose share of the memory it uses; it outlives the log
+    uint32_t window_ms = 0;  // see JobLog::set_window()
+    /// Returns the queue's TTL for the records of a segment, by which recovery sees when waits end.
+    std::function<uint64_t(uint32_t)> queue_ttl_ms = [](uint32_t) { return UINT64_MAX; };
     /// If given, segments with many parked records (StoreOptions::parked_listed_max) are told as
     /// batches, each of their records once to this while the log is opened.
     std::function<void(const RecoveredPark&)> in_batch;
@@ -376,6 +377,7 @@ class MessageLog {
   void hand_over_all();
 
  private:
+  friend class BacklogLog;
   friend class FailureLog;
   friend class JobLog;
   friend class StreamLog;

@@ -185,7 +185,8 @@ std::vector<std::string> risks_between(const json& before, const json& after) {
   std::vector<std::string> risks;
   const auto add = [&risks](const std::string& key, const json& from, const json& to) {
     const auto shown = [](const json& one) { return one.is_null() ? "none" : compact_text(one); };
-    risks.push_back(key + " would be " + shown(to) + " instead of " + shown(from));
+    risks.push_back(key + " would be " + shown(to) + " instead of " + shown(from) +
+                    (key == "message-ttl" ? " for later messages" : ""));
   };
   const auto add_if_lower = [&](const char* table, const char* key) {
     const json &from = field_of(field_of(before, table), key),

@@ -51,7 +51,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.retry_enabled = settings.retry_enabled;
   info.retry = settings.retry;
   info.effective_arguments = effective_arguments(entry, settings);
-  info.keeps_jobs = settings.keeps_jobs;
+  info.keeps_jobs = settings.keeps_jobs && entry.handle->figures().keeps_jobs;
   info.delivery_limit = settings.delivery_limit;
   info.flow = settings.flow;
   info.dead_letter_exchange = settings.dead_letter_exchange;

@@ -7,6 +7,7 @@
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/queue_retry.h"
+#include "broker/policy/settings_wait.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
@@ -412,17 +413,21 @@ void change_queue(Core& core, const Login* login, const std::string& vhost,
   }
   std::vector<std::shared_ptr<QueueHandle>> changed{(*entry)->handle};
   // A dead-letter queue has settings that follow from being one.
-  if (const auto& target = (*entry)->retry_override->dead_letter_queue; target != target_before) {
+  if (const auto& target = (*entry)->retry_override->dead_letter_queue; target || target_before) {
     for (const auto& name : {target_before, target}) {
       const auto other = name ? core.registry.find_vhost(vhost)->find_queue(*name) : nullptr;
       if (!other) continue;
-      ++other->revision;
+      if (target != target_before) ++other->revision;
       changed.push_back(other->handle);
     }
   }
   core.commit(lock, std::move(batch), [&core, changed = std::move(changed), answer] {
-    for (const auto& handle : changed) apply_effective(core, *handle);
-    answer({});
+    const auto wait = std::make_shared<SettingsWait>();
+    for (const auto& handle : changed) {
+      apply_effective(core, *handle);
+      wait->add(*handle);
+    }
+    wait->then([answer] { answer({}); });
   });
 }
 

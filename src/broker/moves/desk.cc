@@ -357,6 +357,15 @@ void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,
   core_.write(std::move(batch), std::move(then));
 }
 
+std::optional<TtlHistory> ShardDesk::take_ttls(QueueId queue) { return core_.ttls.take(queue); }
+
+void ShardDesk::store_ttls(QueueId queue, const TtlHistory& ttls) {
+  // The next start spares the backlog in any case.
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+  StoredTtls::put(queue, ttls, batch);
+  core_.write(std::move(batch), {});
+}
+
 FailedJobPages ShardDesk::take_failed_jobs(QueueId queue) { return core_.failed_jobs.take(queue); }
 
 void ShardDesk::leave_failed_jobs(QueueId queue, const FailedJobPages& pages) {

@@ -69,6 +69,8 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;
+  std::optional<TtlHistory> take_ttls(QueueId queue) override;
+  void store_ttls(QueueId queue, const TtlHistory& ttls) override;
   FailedJobPages take_failed_jobs(QueueId queue) override;
   void leave_failed_jobs(QueueId queue, const FailedJobPages& pages) override;
   void store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) override;

@@ -76,7 +76,9 @@ void delete_rule(Core& core, RuleKind kind, std::string_view noun, const std::st
     return answer_already_deleted(core, key, answer,
                                   PeerError::not_found("no " + named(noun, name, vhost_name)));
   }
-  core.commit(lock, {{}, {key}});
+  DefinitionBatch batch{{}, {key}};
+  if constexpr (std::is_same_v<RuleKind, PolicyKind>) StoredTtls::put_mark(batch);
+  core.commit(lock, std::move(batch));
   spread_rules(core, {std::move(vhost), {erased->pattern}}, std::move(answer));
 }
 
@@ -157,6 +159,7 @@ Result<ChangedRules, PeerError> store_rules(Core& core, const std::string& vhost
   DefinitionBatch batch;
   put_in_vhost(PolicyKind{false}, rules.policies, changed, batch);
   put_in_vhost(PolicyKind{true}, rules.operator_policies, changed, batch);
+  if (!batch.empty()) StoredTtls::put_mark(batch);
   for (const SharedRetryRule& rule : rules.retry_rules) log_lost_target(*changed.vhost, rule->info);
   put_in_vhost(RetryRuleKind{}, rules.retry_rules, changed, batch);
   core.commit(lock, std::move(batch));

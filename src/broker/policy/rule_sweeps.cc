@@ -42,7 +42,9 @@ bool RuleSweeps::Sweep::may_affect(std::string_view name) const {
 
 void RuleSweeps::request(const std::shared_ptr<Vhost>& vhost, std::vector<Pattern> changed,
                          std::function<void()> done) {
-  if (changed.empty() && !sweeps_.contains(vhost.get())) return done();
+  std::erase_if(waits_, [](const auto& one) { return one.second.expired(); });
+  if (changed.empty() && !sweeps_.contains(vhost.get()) && !waits_.contains(vhost.get()))
+    return done();
   const auto [it, is_new] = sweeps_.try_emplace(vhost.get());
   Sweep& sweep = is_new ? it->second.running : it->second.next;
   std::ranges::move(changed, std::back_inserter(sweep.patterns));
@@ -60,17 +62,20 @@ bool RuleSweeps::run_slice(Vhost& vhost, Slice& slice) {
   Updates updates;
   sweep_names(vhost, sweep, slice, updates);
   // A queue with tighter limits may dead-letter at once, which needs the registry's lock.
-  for (auto& [handle, settings] : updates) handle->apply(std::move(settings));
+  for (auto& [handle, settings] : updates) {
+    handle->apply(std::move(settings));
+    sweep.wait->add(*handle);
+  }
   if (!sweep.prefixes.empty()) return false;
   // These may be the last references to thousands of compiled patterns.
   for (; !sweep.patterns.empty(); slice.spend(1)) {
     if (!slice.has_room()) return false;
     sweep.patterns.pop_back();
   }
-  const Sweep ended = std::exchange(sweep, std::exchange(both.next, {}));
+  Sweep ended = std::exchange(sweep, std::exchange(both.next, {}));
   const bool was_last = sweep.done.empty();
   if (was_last) sweeps_.erase(&vhost);
-  finish(vhost, ended);
+  finish(vhost, std::move(ended));
   return was_last;
 }
 
@@ -126,7 +131,7 @@ bool RuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
   return true;
 }
 
-void RuleSweeps::finish(const Vhost& vhost, const Sweep& sweep) {
+void RuleSweeps::finish(const Vhost& vhost, Sweep sweep) {
   // An import of thousands of rules must not flood the log.
   constexpr size_t kRulesLoggedMax = 20;
   size_t logged = 0;
@@ -141,7 +146,11 @@ void RuleSweeps::finish(const Vhost& vhost, const Sweep& sweep) {
         "exchange, such as '{}'; they drop a message that reaches the delivery limit",
         rule, vhost.name, queues.count, queues.example);
   }
-  for (const auto& done : sweep.done) done();
+  if (const auto earlier = std::exchange(waits_[&vhost], sweep.wait).lock())
+    sweep.wait->follow(*earlier);
+  sweep.wait->then([all = std::move(sweep.done)] {
+    for (const auto& done : all) done();
+  });
 }
 
 }  // namespace tarry

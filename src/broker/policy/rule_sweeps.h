@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "broker/core.h"
+#include "broker/policy/settings_wait.h"
 
 namespace tarry {
 
@@ -21,8 +22,8 @@ class RuleSweeps {
   explicit RuleSweeps(Core& core) : core_(core) {}
 
   /// `changed` has the patterns of the rules that were added, replaced or removed. Calls `done`
-  /// when every queue has been sent the settings that follow from the present rules. All calls that
-  /// come during a sweep share the next one.
+  /// when every queue has taken the settings that follow from the present rules, and has stored
+  /// its backlog if they ask for that. All calls that come during a sweep share the next one.
   void request(const std::shared_ptr<Vhost>& vhost, std::vector<Pattern> changed,
                std::function<void()> done);
 
@@ -35,6 +36,7 @@ class RuleSweeps {
   struct Sweep {
     std::vector<Pattern> patterns;
     std::vector<std::function<void()>> done;
+    std::shared_ptr<SettingsWait> wait = std::make_shared<SettingsWait>();
     size_t sorted_in = 0;            // So many patterns have their prefix in `prefixes`.
     std::set<std::string> prefixes;  // The first one is being swept.
     bool knows_targets = false;
@@ -53,10 +55,11 @@ class RuleSweeps {
   void sweep_names(Vhost& vhost, Sweep& sweep, Slice& slice, Updates& updates) const;
   /// Returns true if the queue's settings have changed.
   static bool visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep);
-  static void finish(const Vhost& vhost, const Sweep& sweep);
+  void finish(const Vhost& vhost, Sweep sweep);
 
   Core& core_;
   std::map<const Vhost*, Sweeps> sweeps_;
+  std::map<const Vhost*, std::weak_ptr<SettingsWait>> waits_;  // of the last sweep that has ended
 };
 
 }  // namespace tarry

@@ -23,7 +23,21 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
   }
   if (component == BegunDeletions::kComponent)
     return core.trashes->stored_deletions().restore(name, value());
+  if (component == StoredTtls::kComponent) return core.ttls.restore(name, value());
   return component == StoredFailedJobs::kComponent && core.failed_jobs.restore(name, value());
+}
+
+void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
+                            const QueueEntry& entry, DefinitionBatch& batch) {
+  core.failed_jobs.note_queue(id);
+  core.trashes->stored_deletions().note_queue(id, identity);
+  core.ttls.note_queue(core.registry, id, identity, entry, batch);
+}
+
+void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch) {
+  core.failed_jobs.erase_unused(batch);
+  core.trashes->stored_deletions().erase_unused(batch);
+  core.ttls.erase_unused(batch);
 }
 
 }  // namespace tarry

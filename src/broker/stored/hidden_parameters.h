@@ -11,5 +11,9 @@ namespace tarry {
 /// This gives such a definition to its part at the start. Returns false for any other.
 bool restore_hidden_parameter(Core& core, const std::string& key, const definition::Parsed& parsed,
                               const FieldTable& table);
+/// Keeps those of a queue that comes back.
+void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
+                            const QueueEntry& entry, DefinitionBatch& batch);
+void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch);
 
 }  // namespace tarry

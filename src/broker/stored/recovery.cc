@@ -97,10 +97,10 @@ class Recovery {
     for (const QueueId id : trashes_.erase_replaced(cleanup_)) erase_trash(id);
     for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
     places_.erase_unused(*core_.redrives, cleanup_);
-    for (const Returning& r : returning_) core_.failed_jobs.note_queue(r.id);
+    for (const Returning& r : returning_)
+      keep_hidden_parameters(core_, r.id, *r.identity, *r.entry, cleanup_);
     for (const auto& trash : trashes_.all()) core_.failed_jobs.note_queue(trash_id(trash.id));
-    core_.failed_jobs.erase_unused(cleanup_);
-    core_.trashes->stored_deletions().erase_unused(cleanup_);
+    erase_unused_hidden_parameters(core_, cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
     bring_queues_back();

@@ -9,7 +9,6 @@
 namespace tarry {
 
 void StoredTrashes::note_queue(QueueId id, const QueueIdentity& queue) {
-  core_.trashes->stored_deletions().note_queue(id, queue);
   const auto exists = [&](TrashKind kind) {
     return std::ranges::binary_search(directories_, trash_id(id, kind).value, {}, &QueueId::value);
   };

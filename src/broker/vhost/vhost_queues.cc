@@ -406,6 +406,7 @@ void VhostFace::finish_creation(Lock& lock, const Actor& actor,
   const Feed own(*vhost_, *entry);
   DefinitionBatch batch;
   definition::put_queue(*entry, batch);
+  StoredTtls::put_first(core_.registry, *entry, batch);
   core_.commit(lock, std::move(batch));
   start_feeds(std::move(feeds));
   log_argument_hints(name(), entry->identity().name, entry->arguments);

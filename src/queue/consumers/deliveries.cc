@@ -247,7 +247,7 @@ uint32_t Deliveries::take_fresh(Lane& lane, Consumer& consumer, uint32_t most) {
       blocked_ = true;
       break;
     }
-    if (check_expiry && expiry_.has_expired(fetched.record, false)) {
+    if (check_expiry && expiry_.has_expired(fetched, false)) {
       Head head{true, fetched, fetched.counter, fetched.redelivered};
       kill_expired(lane, head);
       if (blocked_) break;
@@ -298,7 +298,7 @@ uint32_t Deliveries::take_returns(Lane& lane, Consumer& consumer, uint32_t most)
   uint64_t bytes = 0;
   for (Fetched fetched; count < most && consumer.batch_bytes < pass_bytes_; ++count) {
     if (lane.log->read(nth_of(ready->run, count), fetched) != Fetch::ok ||
-        expiry_.has_expired(fetched.record, true))
+        expiry_.has_expired(fetched, true))
       break;
     consumer.batch.push_back({fetched.record, fetched.position, lane.number, ready->counter, true,
                               show_counter, error_of(lane, fetched)});
@@ -339,7 +339,7 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
     while (count < most && consumer.batch_bytes < pass_bytes_ && !lane->has_changes() &&
            !flow.has_read_enough()) {
       const Ref member = groups.next_fresh(*lane, head);
-      if (member == 0 || (check_expiry && expiry_.has_expired(fetched.record, false)) ||
+      if (member == 0 || (check_expiry && expiry_.has_expired(fetched, false)) ||
           may_have_delivery_time(queue_, fetched.record.header))
         break;
       const uint64_t key = position_key(fetched.position), size = fetched.record.body.size();
@@ -385,7 +385,7 @@ bool Deliveries::take_chosen(Consumer& consumer, bool& refused) {
 
 bool Deliveries::take_head(Lane& lane, Head& head, Consumer& consumer) {
   const RecordView& record = head.fetched.record;
-  if (expiry_.has_expired(record, head.redelivered)) {
+  if (expiry_.has_expired(head.fetched, head.redelivered)) {
     kill_expired(lane, head);
     return false;
   }

@@ -40,7 +40,7 @@ bool Gets::answer(Request& request) {
           !(pick.lane ? pick.lane->log->read_failure() : lanes_.read_failure()).empty();
       return fails && refuse_if_disk_fails(request);
     }
-    if (!expiry_.has_expired(pick.head.fetched.record, pick.head.redelivered)) {
+    if (!expiry_.has_expired(pick.head.fetched, pick.head.redelivered)) {
       const auto timing = waiting_.check_timing(*pick.lane, pick.head);
       if (timing == WaitingMessages::Timing::planned) continue;
       if (timing == WaitingMessages::Timing::blocked) return refuse_if_disk_fails(request);

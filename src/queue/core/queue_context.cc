@@ -15,6 +15,7 @@ QueueContext::QueueContext(QueueShard& queue_home, TurnHook& turn, QueueId queue
       id(queue_id),
       identity(profile->identity),
       counts(profile->figures.counters()),
+      ttls{settings.message_ttl_ms.value_or(UINT64_MAX)},
       profile_(std::move(profile)),
       turn_(turn) {
   set_settings(std::move(settings));
@@ -42,12 +43,13 @@ void QueueContext::set_settings(QueueSettings settings) {
       settings_.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
   stores_every_message_ =
       settings_.stores_every_message || tarry::stores_every_message(identity.type);
-  figures().keeps_jobs.store(settings_.keeps_jobs, std::memory_order_relaxed);
+  set_storing_backlog(storing_backlog_);
   figures().stores_every_message.store(stores_every_message_, std::memory_order_relaxed);
-  ttl_ms_ = settings_.message_ttl_ms.value_or(UINT64_MAX);
   figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
   figures().has_flow.store(settings_.flow != nullptr, std::memory_order_relaxed);
   const FlowSettings* jobs = settings_.jobs.get();
+  ttl_starts_when_due_ =
+      !expires_onward() && (identity.type == QueueType::quorum || (jobs && jobs->job_due_by));
   figures().isolates_suspects.store(settings_.flow && settings_.flow->isolate_suspects,
                                     std::memory_order_relaxed);
   figures().retries_rejected.store(jobs && jobs->retry_rejected, std::memory_order_relaxed);
@@ -58,6 +60,11 @@ void QueueContext::set_settings(QueueSettings settings) {
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
   figures().consumer_timeout_ms.store(settings_.consumer_timeout_ms.value_or(0),
                                       std::memory_order_relaxed);
+}
+
+void QueueContext::set_storing_backlog(bool storing) {
+  storing_backlog_ = storing;
+  figures().keeps_jobs.store(settings_.keeps_jobs && !storing, std::memory_order_relaxed);
 }
 
 void QueueContext::set_time(WallTime now) {

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <algorithm>
 #include <array>
 #include <cstdint>
 #include <memory>
@@ -69,6 +70,7 @@ class QueueContext {
     std::array<uint32_t, kEndCauses> ended{};
   } balance;
   QueueCounters counts;
+  TtlHistory ttls;  // Only Backlog changes it.
   const std::shared_ptr<QueueProfile>& profile() const { return profile_; }
   QueueFigures& figures() const { return profile_->figures; }
 
@@ -89,8 +91,26 @@ class QueueContext {
   void set_settings(QueueSettings settings);
   /// Returns true if deliveries carry the delivery counter (retry-spec 14).
   bool counts_deliveries() const { return counts_deliveries_; }
-  /// Returns the queue's message TTL, or UINT64_MAX if it has none.
-  uint64_t ttl_ms() const { return ttl_ms_; }
+  /// Returns the TTL of the messages that arrive now, or UINT64_MAX. No message has a shorter one.
+  uint64_t ttl_ms() const { return ttls.ttl_ms; }
+  /// Returns true if TTLs count from a message's due time (job-spec 8).
+  bool ttl_starts_when_due() const { return ttl_starts_when_due_; }
+  /// Returns when a message expires, or UINT64_MAX.
+  uint64_t expires_ms(const RecordView& record, uint32_t segment) const {
+    return delayed_to_due_time(record.expires_ms(ttls.ttl_ms_in(segment)), record);
+  }
+  uint64_t expires_ms(const Fetched& fetched) const {
+    return expires_ms(fetched.record, fetched.position.segment);
+  }
+  /// Does the same without the queue's TTL.
+  uint64_t own_expires_ms(const RecordView& record) const {
+    return delayed_to_due_time(record.expires_ms(UINT64_MAX), record);
+  }
+  /// Returns the time from which the message's TTL counts. It is in retries/ttl_start.cc.
+  uint64_t ttl_start_ms(const RecordView& record) const;
+  /// The queue does not say that it keeps jobs while some of them are not stored yet.
+  void set_storing_backlog(bool storing);
+  bool is_storing_backlog() const { return storing_backlog_; }
   /// Returns true for the queue in which an x-delayed-message exchange keeps its messages.
   bool serves_delayed_exchange() const { return identity.type == QueueType::holding; }
   bool is_trash() const { return identity.type == QueueType::trash; }
@@ -176,6 +196,11 @@ class QueueContext {
 
  private:
   void set_time(WallTime now);
+  uint64_t delayed_to_due_time(uint64_t expires_ms, const RecordView& record) const {
+    if (!ttl_starts_when_due_ || expires_ms == UINT64_MAX) return expires_ms;
+    const uint64_t later_ms = ttl_start_ms(record) - record.published_ms;
+    return expires_ms + std::min(later_ms, UINT64_MAX - expires_ms);
+  }
 
   const std::shared_ptr<QueueProfile> profile_;
   TurnHook& turn_;
@@ -185,13 +210,13 @@ class QueueContext {
   std::weak_ptr<QueueHandle> weak_handle_;
 
   QueueSettings settings_;
-  uint64_t ttl_ms_ = UINT64_MAX;
   WallTime time_{-1};
   uint64_t now_floor_ms_ = 0, now_ceil_ms_ = 0;
   uint64_t ending_since_ms_ = 0;
   LazyTimer disk_timer_;
   size_t callbacks_due_ = 0;
   bool counts_deliveries_ = false, stores_every_message_ = false;
+  bool ttl_starts_when_due_ = false, storing_backlog_ = false;
   bool scheduled_ = false;
   bool waits_for_barrier_ = false;
   bool disk_check_due_ = false;

@@ -59,7 +59,7 @@ bool DeadLetterStage::resume_move(Lane& lane, const Position& position,
 
 /// The reason is not on the disk, so it is derived from the record and the settings.
 void DeadLetterStage::guess_death(DyingRun& dying, const Fetched& fetched) const {
-  if (queue_.now_ms() >= fetched.record.expires_ms(queue_.ttl_ms())) {
+  if (queue_.now_ms() >= queue_.expires_ms(fetched)) {
     dying.reason = DeathReason::expired;
     dying.delivery_count = lanes_.at(dying.lane).last_shown(fetched.position, fetched.counter);
     return;

@@ -84,6 +84,12 @@ void DeadLetterStage::end_undelivered(Lane& lane, const Position& position, EndC
                        was_held ? kHeldByBreaker : kNoFailure, {});
 }
 
+void DeadLetterStage::drop_before_due(Lane& lane, const Position& position, uint32_t counter) {
+  end_without_exchange(
+      {lane.number, {position, 1}, DeathReason::expired, lane.last_shown(position, counter)},
+      TrashKind::dropped, "a TTL has ended planned jobs before they were due", {});
+}
+
 void DeadLetterStage::end_without_exchange(DyingRun dying, TrashKind kind, const char* why,
                                            std::optional<std::string_view> error) {
   const bool keeps_jobs = queue_.settings().keeps_jobs;

@@ -78,6 +78,8 @@ class DeadLetterStage {
            std::optional<std::string_view> error = {});
   /// Ends a ready or waiting message. `counter` is the count that its next delivery would carry.
   void end_undelivered(Lane& lane, const Position& position, EndCause cause, uint32_t counter);
+  /// Ends a planned job that has expired and makes no letter, so that it needs attention.
+  void drop_before_due(Lane& lane, const Position& position, uint32_t counter);
   /// Ends all ready and waiting messages in the lanes, as `purged` or `erased`. Returns how many of
   /// these `count` go to the trash.
   uint64_t purge(EndCause cause, uint64_t count);

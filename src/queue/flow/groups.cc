@@ -223,7 +223,8 @@ void Groups::remove(Ref ref) {
   const Ref group = member.group;
   Group& its = index_.group(group);
   const bool must_be_durable =
-      turns_.is_ordered(its) && (member.persistent || !queue_.store.passed(unsorted_ends_));
+      turns_.is_ordered(its) &&
+      (member.persistent || queue_.stores_every_message() || !queue_.store.passed(unsorted_ends_));
   turns_.set_state(its, member, Member::absent);
   index_.remove_member(ref);
   --member_count_;

@@ -312,8 +312,7 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
         redeliver(*lane, found);
         break;
       case WaitingAct::postpone:
-        postpone(*lane, entry,
-                 fetched.empty() ? UINT64_MAX : fetched[i].record.expires_ms(queue_.ttl_ms()));
+        postpone(*lane, entry, fetched.empty() ? UINT64_MAX : queue_.expires_ms(fetched[i]));
         break;
       case WaitingAct::dead_letter:
         dead_letter(*lane, found, fetched[i]);

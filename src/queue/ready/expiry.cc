@@ -20,9 +20,9 @@ uint64_t first_expiry_ms(const std::unique_ptr<DueIndex>& index) {
 
 }  // namespace
 
-bool Expiry::has_expired(const RecordView& record, bool came_back) const {
-  const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
-  const bool ttl_zero = expires_ms == record.published_ms;
+bool Expiry::has_expired(const Fetched& fetched, bool came_back) const {
+  const uint64_t expires_ms = queue_.expires_ms(fetched);
+  const bool ttl_zero = expires_ms == fetched.record.published_ms;
   const uint64_t now_ms = std::min(queue_.now_ms(), stands_since_ms_);
   return ttl_zero ? came_back || expires_ms < now_ms : expires_ms <= now_ms;
 }
@@ -39,7 +39,11 @@ Expiry::Attempt Expiry::kill_head(Lane& lane, Head& head) {
 void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
                                      const PublishRequest& request, bool first) {
   // The queue's TTL is left out, because it ends in the order of the log whatever its value is.
-  const uint64_t expires_ms = queue_.now_ceil_ms() + request.ttl_ms;
+  RecordView record;
+  record.published_ms = queue_.now_ceil_ms();
+  record.ttl_ms = request.ttl_ms;
+  record.header = request.header;
+  const uint64_t expires_ms = queue_.own_expires_ms(record);
   lane.own_ttl_seen = true;
   note_ttl(std::min<uint64_t>(request.ttl_ms, queue_.ttl_ms()));
   if ((first && lane.borrowed == 0) || expires_ms >= lane.greatest_own_expiry) {
@@ -51,6 +55,11 @@ void Expiry::note_published_with_ttl(Lane& lane, const Position& position,
   entry.counter = request.counter;
   entry.body_bytes = static_cast<uint32_t>(request.body.size());
   add_entry(entry, fresh_index_);
+}
+
+void Expiry::note_new_rules() {
+  fresh_index_outdated_ = queue_.ttl_starts_when_due() && (fresh_index_ || old_fresh_index_);
+  watch_again();
 }
 
 void Expiry::watch_again() {
@@ -90,7 +99,7 @@ void Expiry::run_checks() {
     if (check.postponed_until_ms == 0) {
       index(lanes_.at(check.lane), fetched);
     } else {
-      const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      const uint64_t expires_ms = queue_.expires_ms(fetched);
       first_postponed_expiry_ms_ = std::min(first_postponed_expiry_ms_, expires_ms);
       if (expires_ms <= check.postponed_until_ms) postponed_expires_ = true;
     }
@@ -118,7 +127,8 @@ bool Expiry::search_recovered(Lane& lane) {
 
 void Expiry::index(const Lane& lane, const Fetched& fetched) {
   const bool fresh = lane.log->is_fresh(fetched.position);
-  const uint64_t expires_ms = fetched.record.expires_ms(fresh ? UINT64_MAX : queue_.ttl_ms());
+  const uint64_t expires_ms =
+      fresh ? queue_.own_expires_ms(fetched.record) : queue_.expires_ms(fetched);
   if (expires_ms == UINT64_MAX) return;
   DueEntry entry = make_due_entry(DueKind::expire_ready, expires_ms, lane.number, fetched.position);
   entry.counter = fetched.counter;
@@ -174,7 +184,11 @@ void Expiry::expire(bool consumer_can_take) {
   run_checks();
   if (fresh_index_ || came_back_index_) expire_indexed();
   for (Lane* lane : lanes_.all()) {
-    if (applies_to(*lane)) expire_heads(*lane, has_ttl_zero_ && !consumer_can_take);
+    if (!applies_to(*lane)) continue;
+    const bool ttl_zero_too = has_ttl_zero_ && !consumer_can_take;
+    expire_heads(*lane, ttl_zero_too);
+    for (const auto& earlier : queue_.ttls.earlier)
+      expire_behind_backlog(*lane, earlier.below_segment, ttl_zero_too);
   }
   if (!consumer_can_take) has_ttl_zero_ = false;
 }
@@ -199,21 +213,44 @@ void Expiry::expire_indexed() {
 /// The entry may be stale, because the message may not be ready any more.
 void Expiry::expire_entry(const DueEntry& entry) {
   Lane* lane = lanes_.find(entry.lane);
+  if (fresh_index_outdated_ && lane) [[unlikely]] {
+    Fetched fetched;
+    const Fetch fetch = lane->log->read(entry.position, fetched);
+    if (fetch == Fetch::pending) return watch(*lane, {entry.position, 1});
+    if (fetch == Fetch::ok && queue_.expires_ms(fetched) > due_until_ms())
+      return index(*lane, fetched);
+  }
   const auto taken = lane ? lane->take(entry.position, entry.body_bytes) : std::nullopt;
   if (!taken) return;
   dead_letters_.end_undelivered(*lane, entry.position, EndCause::expired,
                                 taken->place == Place::fresh ? entry.counter : taken->counter);
 }
 
+bool Expiry::is_over(const Fetched& fetched, bool ttl_zero_too) const {
+  const uint64_t expires_ms = queue_.expires_ms(fetched);
+  const bool missed_its_chance = ttl_zero_too && expires_ms == fetched.record.published_ms;
+  return missed_its_chance || expires_ms <= due_until_ms();
+}
+
 void Expiry::expire_heads(Lane& lane, bool ttl_zero_too) {
   Fetched fetched;
   while (lane.log->fresh_count() > 0 && dead_letters_.has_room() && work_.may_step()) {
-    if (lane.log->peek(fetched) != Fetch::ok) return;
-    const uint64_t expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
-    const bool missed_its_chance = ttl_zero_too && expires_ms == fetched.record.published_ms;
-    if (!missed_its_chance && due_until_ms() < expires_ms) return;
+    if (lane.log->peek(fetched) != Fetch::ok || !is_over(fetched, ttl_zero_too)) return;
     work_.count_step(fetched.record);
     lane.log->take();
+    dead_letters_.end_undelivered(lane, fetched.position, EndCause::expired, fetched.counter);
+  }
+}
+
+/// The messages from this segment on have a shorter TTL than those before them.
+void Expiry::expire_behind_backlog(Lane& lane, uint32_t segment, bool ttl_zero_too) {
+  Fetched fetched;
+  for (Position from{segment, 0, 0}; !lane.log->cursor_has_passed(from); from = fetched.position) {
+    if (lane.log->next_fresh(from, fetched) != Fetch::ok || !is_over(fetched, ttl_zero_too) ||
+        !dead_letters_.has_room() || !work_.may_step())
+      return;
+    work_.count_step(fetched.record);
+    lane.take(fetched.position, fetched.record.body.size());
     dead_letters_.end_undelivered(lane, fetched.position, EndCause::expired, fetched.counter);
   }
 }
@@ -228,8 +265,13 @@ void Expiry::set_timer() {
   for (Lane* lane : lanes_.all()) {
     if (!applies_to(*lane) || lane->log->fresh_count() == 0) continue;
     Fetched fetched;
-    if (lane->log->peek(fetched) != Fetch::ok) continue;
-    next_ms = std::min(next_ms, fetched.record.expires_ms(queue_.ttl_ms()));
+    if (lane->log->peek(fetched) == Fetch::ok)
+      next_ms = std::min(next_ms, queue_.expires_ms(fetched));
+    for (const auto& earlier : queue_.ttls.earlier) {
+      const Position from{earlier.below_segment, 0, 0};
+      if (!lane->log->cursor_has_passed(from) && lane->log->next_fresh(from, fetched) == Fetch::ok)
+        next_ms = std::min(next_ms, queue_.expires_ms(fetched));
+    }
   }
   if (next_ms == UINT64_MAX) return timer_.cancel();
   queue_.schedule_at(timer_, next_ms);

@@ -16,8 +16,9 @@ namespace tarry {
 inline constexpr uint64_t kServedFirstMsMax = 1000;
 
 /// Kills ready messages when their TTL ends, wherever they are in the queue (retry-spec 26). Most
-/// messages expire in the order of the log, so it is enough to watch the head of each lane. The
-/// others get an entry in an index. Waiting messages expire in WaitingMessages.
+/// messages expire in the order of the log, so it is enough to watch the head of each lane, and the
+/// first message behind each backlog that has kept a longer TTL. The others get an entry in an
+/// index. Waiting messages expire in WaitingMessages.
 class Expiry {
  public:
   enum class Attempt : uint8_t {
@@ -35,7 +36,7 @@ class Expiry {
     return queue_.ttl_ms() != UINT64_MAX || lane.own_ttl_seen;
   }
   /// A TTL of 0 lets a message be delivered at once, but not again after it `came_back`.
-  bool has_expired(const RecordView& record, bool came_back) const;
+  bool has_expired(const Fetched& fetched, bool came_back) const;
   /// Kills the head of a lane, which a delivery or a get has found expired.
   Attempt kill_head(Lane& lane, Head& head);
 
@@ -53,8 +54,8 @@ class Expiry {
   void watch(Lane& lane, const Run& run, uint64_t postponed_until_ms = 0) {
     if (applies_to(lane)) checks_.push_back({lane.number, run, postponed_until_ms});
   }
-  /// Starts over with the messages that came back. A change of the queue's TTL requires this.
-  void watch_again();
+  /// Call this when present messages may expire at other times than before.
+  void note_new_rules();
   size_t unchecked_count() const { return checks_.size(); }
   /// Returns the first expiry that the checks of postponed retries have found since the last call.
   uint64_t take_first_postponed_expiry_ms() {
@@ -91,6 +92,7 @@ class Expiry {
     stands_since_ms_ = std::min(stands_since_ms_, queue_.now_ms());
   }
   uint64_t due_until_ms() const { return std::min(queue_.now_ms(), stands_since_ms_ - 1); }
+  void watch_again();
   void watch_from(Lane& lane, uint64_t key);
   void run_checks();
   bool search_recovered(Lane& lane);
@@ -100,6 +102,8 @@ class Expiry {
   void expire_indexed();
   void expire_entry(const DueEntry& entry);
   void expire_heads(Lane& lane, bool ttl_zero_too);
+  void expire_behind_backlog(Lane& lane, uint32_t segment, bool ttl_zero_too);
+  bool is_over(const Fetched& fetched, bool ttl_zero_too) const;
 
   QueueContext& queue_;
   Lanes& lanes_;
@@ -115,6 +119,7 @@ class Expiry {
   uint64_t first_postponed_expiry_ms_ = UINT64_MAX, stands_since_ms_ = UINT64_MAX;
   LazyTimer timer_;
   bool has_ttl_zero_ = false;
+  bool fresh_index_outdated_ = false;  // It may be from before the TTLs waited for due times.
   bool postponed_expires_ = false;
 };
 

@@ -63,7 +63,7 @@ Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
 Result<std::unique_ptr<MessageLog>> Lanes::recover_log(uint8_t number, SeeParked in_batch,
                                                        SeeDying see_dying) {
   MessageLog::Options options = queue_.log_options(number);
-  options.queue_ttl_ms = queue_.ttl_ms();
+  options.queue_ttl_ms = [this](uint32_t segment) { return queue_.ttls.ttl_ms_in(segment); };
   options.in_batch = std::move(in_batch);
   options.see_dying = std::move(see_dying);
   options.is_letter = [](ByteSpan header) {

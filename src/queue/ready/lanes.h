@@ -6,6 +6,7 @@
 #include <memory>
 #include <optional>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "queue/core/queue_context.h"
@@ -91,6 +92,7 @@ class Lanes {
     ++(persistent ? persistent_seen_ : transient_seen_);
     ++queue_.balance.stored;
   }
+  void note_all_persistent() { persistent_seen_ += std::exchange(transient_seen_, 0); }
   void note_letter() { queue_.figures().may_hold_letters.store(true, std::memory_order_relaxed); }
   bool may_hold_persistent() const { return persistent_seen_ > 0; }
   bool may_hold_transient() const { return transient_seen_ > 0; }

@@ -109,7 +109,7 @@ RecordFacts Retries::facts_of(Rejection& rejection, const RecordView& record) co
   const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header).ms);
   return {copied,
           now_ms - std::min(now_ms, born_ms) > settings.retry.max_age_ms.value_or(UINT64_MAX),
-          now_ms >= record.expires_ms(queue_.ttl_ms()),
+          now_ms >= queue_.expires_ms(record, rejection.position.segment),
           halts(settings) && queue_.flow && !key_of(rejection, record).empty()};
 }
 
@@ -170,7 +170,9 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
                   rejection.word ? std::string_view(rejection.word->error) : std::string_view()};
   event.no_ttl = !lane.own_ttl_seen;
   event.entry_body_bytes = rejection.body_bytes;
-  if (record) describe_record(event, *record);
+  const uint64_t expires_ms =
+      record ? queue_.expires_ms(*record, rejection.position.segment) : UINT64_MAX;
+  if (record) describe_record(queue_, event, *record, expires_ms);
   lane.log->park(rejection.position, event, rejection.count);
   if (free) lane.log->note_free_return(rejection.position, counter);
 
@@ -179,13 +181,12 @@ void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* rec
                  .delay_ms = delay_ms,
                  .body_bytes = rejection.body_bytes,
                  .lane = lane.number};
-  set_wait(entry, due_ms, record ? record->expires_ms(queue_.ttl_ms()) : UINT64_MAX);
+  set_wait(entry, due_ms, expires_ms);
   // When memory is short, the companion drops entries that it can rebuild from their events. That
   // is not possible if a TTL applies, or for a transient message, whose event may never be written.
   entry.stored = queue_.identity.durable && !record && !expiry_.applies_to(lane) &&
                  !lanes_.may_hold_transient();
-  if (record || expiry_.applies_to(lane))
-    waiting_.note_expiry(record ? record->expires_ms(queue_.ttl_ms()) : 0);
+  if (record || expiry_.applies_to(lane)) waiting_.note_expiry(record ? expires_ms : 0);
   waiting_.park(entry, rejection.count);
   queue_.counts.add(Figure::retries_scheduled, halt ? 0 : rejection.count);
   if (rejection.word) answers_.confirm_settlement(*rejection.word);

@@ -46,16 +46,17 @@ DueEntry recovered_entry(const RecoveredPark& park, uint8_t lane, uint64_t queue
 [[gnu::cold]] void warn_of_early_expiry(const QueueContext& queue) {
   thread_local ThrottledLog log("queue");
   log.warn(queue.label() +
-               " has a planned job that expires before it is due, because a TTL counts from the "
-               "publish; raise the TTL or remove it",
+               " has a planned job that expires before it is due, and so goes to the "
+               "dead-letter exchange; raise the TTL or remove it, unless this is a wait queue",
            queue.identity.vhost);
 }
 
 }  // namespace
 
-void describe_record(ParkEvent& event, const RecordView& record) {
+void describe_record(const QueueContext& queue, ParkEvent& event, const RecordView& record,
+                     uint64_t expires_ms) {
   event.no_ttl = record.ttl_ms == kNoTtl;
-  event.published_ms = record.published_ms;
+  event.published_ms = expires_ms == UINT64_MAX ? record.published_ms : queue.ttl_start_ms(record);
   event.ttl_ms = record.ttl_ms;
   event.body_bytes = static_cast<uint32_t>(record.body.size());
 }
@@ -117,6 +118,7 @@ void WaitingMessages::plan_appended(Lane& lane, const Position& position, const 
   RecordView record;
   record.published_ms = parts.published_ms;
   record.ttl_ms = parts.ttl_ms;
+  record.header = parts.header;
   record.body = parts.body;
   lane.take(position, parts.body.size());
   plan(lane, position, record, parts.counter, due);
@@ -148,7 +150,8 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
                            uint32_t counter, const DueTime& due) {
   if (!due.error.empty()) return halt(lane, position, record, counter, due.error);
   ParkEvent event{due.ms, kNeverRejectedMs, counter, mark_of(due), {}};
-  describe_record(event, record);
+  const uint64_t expires_ms = queue_.expires_ms(record, position.segment);
+  describe_record(queue_, event, record, expires_ms);
   event.entry_body_bytes = event.body_bytes;
   if (counter == 0) lane.log->note_no_delivery({position, 1}, 0);
   lane.log->park(position, event);
@@ -160,8 +163,7 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
                  .stored = queue_.identity.durable && !expiry_.applies_to(lane) &&
                            !lanes_.may_hold_transient(),
                  .planned = true};
-  const uint64_t expires_ms = record.expires_ms(queue_.ttl_ms());
-  if (expires_ms < due.ms) warn_of_early_expiry(queue_);
+  if (expires_ms < due.ms && queue_.expires_onward()) warn_of_early_expiry(queue_);
   set_wait(entry, due.ms, expires_ms);
   note_expiry(expires_ms);
   has_planned_ = true;
@@ -172,9 +174,10 @@ void WaitingMessages::plan(Lane& lane, const Position& position, const RecordVie
 [[gnu::cold]] void WaitingMessages::halt(Lane& lane, const Position& position,
                                          const RecordView& record, uint32_t counter,
                                          std::string_view error) {
-  const uint64_t now_ms = queue_.now_ceil_ms(), expires_ms = record.expires_ms(queue_.ttl_ms());
+  const uint64_t now_ms = queue_.now_ceil_ms();
+  const uint64_t expires_ms = queue_.expires_ms(record, position.segment);
   ParkEvent event{due_after(now_ms, kHaltedMs), now_ms, counter, 0, error};
-  describe_record(event, record);
+  describe_record(queue_, event, record, expires_ms);
   event.entry_body_bytes = event.body_bytes;
   lane.log->park(position, event);
   DueEntry entry{.position = position,
@@ -311,7 +314,11 @@ void WaitingMessages::end_wait(DueEntry entry, uint32_t count) {
     lane->log->take_back(entry.position);
     return dead_letters_.end(*lane, {entry.position, 1}, EndCause::delay_over);
   }
-  if ((retiming_ || is_off_clock(entry)) && !retime_due_entry(*lane, entry)) [[unlikely]]
+  // A start knows when a TTL begins only if the park event says so.
+  const bool may_expire_later =
+      has_recovered_ && kind_of(entry) == DueKind::expire_waiting && queue_.ttl_starts_when_due();
+  if ((retiming_ || may_expire_later || is_off_clock(entry)) && !retime_due_entry(*lane, entry))
+      [[unlikely]]
     return;
   if (kind_of(entry) == DueKind::expire_waiting) return expire(*lane, entry);
   // A queue that is full of a retry's successors would stand still for ever (flow-spec 39).
@@ -380,6 +387,8 @@ void WaitingMessages::end_lap() {
 
 void WaitingMessages::expire(Lane& lane, const DueEntry& entry) {
   lane.log->take_back(entry.position);
+  if (entry.planned && !queue_.expires_onward())
+    return dead_letters_.drop_before_due(lane, entry.position, entry.counter);
   dead_letters_.end_undelivered(lane, entry.position, EndCause::expired, entry.counter);
 }
 
@@ -393,7 +402,7 @@ void WaitingMessages::postpone(Lane& lane, const DueEntry& entry) {
   if (first_expiry_ms_ <= due_ms && expiry_.applies_to(lane) && lane.log->read_failure().empty()) {
     Fetched fetched;
     if (lane.log->read(entry.position, fetched) == Fetch::ok) {
-      expires_ms = fetched.record.expires_ms(queue_.ttl_ms());
+      expires_ms = queue_.expires_ms(fetched);
       note_expiry(expires_ms);
     } else {
       expiry_.watch(lane, {entry.position, 1}, due_ms);
@@ -432,7 +441,7 @@ DueEntry WaitingMessages::retimed(DueEntry entry, const RecordView& record) {
     entry.delay_ms = mark_of(due);
     set_postponed(entry, true);  // Its log has another time.
   }
-  set_wait(entry, entry.retry_due_ms, record.expires_ms(queue_.ttl_ms()));
+  set_wait(entry, entry.retry_due_ms, queue_.expires_ms(record, entry.position.segment));
   return entry;
 }
 
@@ -472,7 +481,8 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 // -- Recovery, and entries that stay in the ack log
 
 void WaitingMessages::note_recovered(const RecoveredPark& park) {
-  note_expiry(park.expires_ms(queue_.ttl_ms()));
+  has_recovered_ = true;
+  note_expiry(park.expires_ms(ttl_ms_of(park)));
   if (park.rejected_ms == kNeverRejectedMs) {
     has_planned_ = true;
     clock_.note_recovered(park.delay_ms);
@@ -484,12 +494,12 @@ void WaitingMessages::note_recovered(const RecoveredPark& park) {
 
 void WaitingMessages::recover(uint8_t lane, const RecoveredPark& park) {
   note_recovered(park);
-  park_at_once(recovered_entry(park, lane, queue_.ttl_ms()));
+  park_at_once(recovered_entry(park, lane, ttl_ms_of(park)));
 }
 
 void WaitingMessages::count_in_batch(const RecoveredPark& park) {
   note_recovered(park);
-  made_companion().count_cold(park.ends_ms(queue_.ttl_ms()), park.due_ms >= kHaltedMs,
+  made_companion().count_cold(park.ends_ms(ttl_ms_of(park)), park.due_ms >= kHaltedMs,
                               park.rejected_ms == kNeverRejectedMs);
 }
 
@@ -501,7 +511,7 @@ void WaitingMessages::recover_batch(uint8_t lane, const ParkedBatch& batch) {
   entries.ranks = batch.ordinals;
   entries.lane = lane;
   entries.segment = batch.segment;
-  entries.read = reader_of(lane, batch.segment, queue_.ttl_ms(), false);
+  entries.read = reader_of(lane, batch.segment, queue_.ttls.ttl_ms_in(batch.segment), false);
   made_companion().park_cold(std::move(entries), batch.body_bytes);
 }
 

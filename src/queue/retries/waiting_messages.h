@@ -20,7 +20,8 @@
 namespace tarry {
 
 /// Copies what decides a message's expiry into its park event, so that recovery need not read it.
-void describe_record(ParkEvent& event, const RecordView& record);
+void describe_record(const QueueContext& queue, ParkEvent& event, const RecordView& record,
+                     uint64_t expires_ms);
 /// Logs the changed due time of a waiting message. Its error text stays.
 void log_due_time(Lane& lane, DueEntry& entry);
 
@@ -146,6 +147,9 @@ class WaitingMessages {
   bool others_keep_up() const;
   size_t returns_max() const;
   void report_returns(size_t count);
+  uint64_t ttl_ms_of(const RecoveredPark& park) const {
+    return queue_.ttls.ttl_ms_in(park.position.segment);
+  }
   void note_recovered(const RecoveredPark& park);
   uint32_t count_alike(std::span<const DueEntry> due) const;
   void end_wait(DueEntry entry, uint32_t count);
@@ -182,6 +186,7 @@ class WaitingMessages {
   bool returns_full_ = false;
   bool retiming_ = false, retime_again_ = false;
   bool tidying_ = false;
+  bool has_recovered_ = false;  // A start has found waiting messages.
   bool has_planned_ = false;  // The queue has had a planned message since the start.
 };
 

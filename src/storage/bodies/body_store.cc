@@ -10,19 +10,27 @@
 
 namespace tarry {
 
-std::shared_ptr<BodyFile> BodyStore::create(uint32_t size, Purpose purpose) {
+uint64_t BodyStore::free_bytes_min(Purpose purpose) const {
   // A message may go a little below the mark. That raises the alarm, which blocks the next
   // publishers instead of refusing them. Queues still accept its record down to half of the mark.
   constexpr uint64_t kFreeBytesMin = 1u << 20;
   const uint64_t mark = options_.disk_free_min_bytes;
-  const uint64_t free_bytes_min =
-      std::max(purpose.uncommitted ? mark : mark / 8 * 5, kFreeBytesMin);
+  return std::max(purpose.uncommitted ? mark : mark / 8 * 5, kFreeBytesMin);
+}
 
+std::shared_ptr<StoredBody> BodyStore::create_as(BodyReference reference) {
+  auto body = std::make_shared<StoredBody>(shared_from_this(), reference, free_bytes_min({}));
+  const std::lock_guard lock(mutex_);
+  by_id_[reference.id] = body;
+  return body;
+}
+
+std::shared_ptr<BodyFile> BodyStore::create(uint32_t size, Purpose purpose) {
   std::lock_guard lock(mutex_);
   uint64_t id = 0;
   while (id == 0 || by_id_.contains(id)) id = random_seed() << 1 | uint64_t{purpose.persistent};
-  auto body =
-      std::make_shared<StoredBody>(shared_from_this(), BodyReference{id, size}, free_bytes_min);
+  auto body = std::make_shared<StoredBody>(shared_from_this(), BodyReference{id, size},
+                                           free_bytes_min(purpose));
   by_id_[id] = body;
   return body;
 }

@@ -69,6 +69,9 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
 
   // -- For StoredBody
 
+  /// Begins a file whose id follows from another file's.
+  std::shared_ptr<StoredBody> create_as(BodyReference reference);
+  uint64_t free_bytes_min(Purpose purpose) const;
   FileSystem& files() { return files_; }
   const Options& options() const { return options_; }
   [[nodiscard]] FileError make_directory();

@@ -135,6 +135,36 @@ void StoredBody::write(Shard& shard, std::string bytes,
       });
 }
 
+void StoredBody::copy_to_persistent(Shard& shard, std::function<void(const Copied&)> done) {
+  store_->options().on_writer([self = shared(), &shard, done = std::move(done)]() mutable {
+    shard.post([copied = self->copy_now(), done = std::move(done)] { done(copied); });
+  });
+}
+
+StoredBody::Copied StoredBody::copy_now() {
+  constexpr size_t kPieceBytes = 256 << 10;
+  if (!persistent_copy_) persistent_copy_ = store_->create_as(reference().persistent_copy());
+  StoredBody& copy = *persistent_copy_;
+  for (size_t at = 0; copy.writing_; at += kPieceBytes) {
+    const Read got =
+        read_body(store_->files(), store_->options().data_dir, reference(), at, kPieceBytes);
+    std::string failure = got.failure.empty() ? copy.write_now(as_bytes(got.bytes)) : got.failure;
+    if (failure.empty()) continue;
+    copy.begin_again();
+    return got.damaged ? Copied{} : Copied{.failure = std::move(failure)};
+  }
+  return {.copy = persistent_copy_};
+}
+
+/// Nothing is known about a file after a failed write, so the next attempt gets a new one.
+void StoredBody::begin_again() {
+  if (store_->replicator != nullptr && writing_->written() > 0)
+    store_->replicator->body_removed(reference());
+  writing_ = std::make_unique<Writing>(*store_, reference(), store_->free_bytes_min({}));
+  (void)store_->files().unlink(store_->options().data_dir +
+                               reference().name());  // It may be absent.
+}
+
 void StoredBody::read(Shard& shard, size_t offset, size_t bytes, std::function<void(Read)> done) {
   store_->options().on_reader([self = shared(), &shard, offset, bytes,
                                done = std::move(done)]() mutable {

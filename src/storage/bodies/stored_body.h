@@ -27,6 +27,15 @@ class StoredBody final : public ReferencedBody {
              std::function<void(const std::string&)> done) override;
   void read(Shard& shard, size_t offset, size_t bytes, std::function<void(Read)> done) override;
 
+  /// Without a copy and a failure, the file is damaged.
+  struct Copied {
+    std::shared_ptr<StoredBody> copy{};
+    std::string failure{};
+  };
+  /// Writes BodyReference::persistent_copy() of a complete transient file, unless that has been
+  /// done for another log. `done` runs on `shard`.
+  void copy_to_persistent(Shard& shard, std::function<void(const Copied&)> done);
+
   /// Does the work of write() on the calling thread, and returns "" or the failure.
   std::string write_now(ByteSpan bytes);
   /// Verifies a range on the calling thread.
@@ -41,9 +50,14 @@ class StoredBody final : public ReferencedBody {
 
  private:
   class Writing;
+  Copied copy_now();
+  void begin_again();
+
   const bool recovered_;
   const std::shared_ptr<BodyStore> store_;
   std::unique_ptr<Writing> writing_;  // null once the file is complete
+  /// It belongs to the body thread. A new object for that id could meet the old one's unlink.
+  std::shared_ptr<StoredBody> persistent_copy_;
 };
 
 }  // namespace tarry

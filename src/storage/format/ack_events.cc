@@ -45,8 +45,9 @@ void put_delivered(std::vector<std::byte>& out, uint32_t up_to) {
   store_le<uint32_t>(start(out, AckKind::delivered, 4) + 12, up_to);
 }
 
-void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note) {
-  put_raise(out, {ordinal, 0}, kNoteKinds + static_cast<uint32_t>(note));
+void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,
+                       uint32_t count) {
+  put_raise(out, {ordinal, 0}, count * kNoteKinds + static_cast<uint32_t>(note));
 }
 
 bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,

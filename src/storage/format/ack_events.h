@@ -36,7 +36,8 @@ enum class DeliveryNote : uint8_t {
   not_shown,
   admitted,
   urgent,
-  lost
+  lost,
+  kept
 };
 
 struct AckPark {
@@ -97,7 +98,8 @@ inline constexpr size_t kErrorTextBytesMax = 4096;
 void put_gone(std::vector<std::byte>& out, OrdinalRun run);
 void put_raise(std::vector<std::byte>& out, OrdinalRun run, uint32_t counter);
 void put_delivered(std::vector<std::byte>& out, uint32_t up_to);
-void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note);
+void put_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,
+                       uint32_t count = 1);
 /// `out` must end with a note. Adds the record to it if it is the next one and the notes are equal.
 bool extend_delivery_note(std::vector<std::byte>& out, uint32_t ordinal, DeliveryNote note,
                           uint32_t count = 1);

@@ -28,6 +28,8 @@ struct BodyReference {
     store_le(p + 8, size);
   }
   bool persistent() const { return (id & 1) != 0; }
+  /// Names the file that replaces a transient one when its record is kept.
+  BodyReference persistent_copy() const { return {id | 1, size}; }
   /// The path below the data directory, with a leading slash.
   std::string name() const;
   uint64_t file_bytes() const;

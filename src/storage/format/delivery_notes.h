@@ -20,6 +20,8 @@ struct DeliveryNotes {
   Bitmap urgent;
   /// These records were given up for their body files, so no window remembers their ids.
   Bitmap lost;
+  /// The transient records below this ordinal count as persistent.
+  uint32_t kept_below = 0;
 
   /// Returns false if the note changes nothing.
   bool apply(DeliveryNote note, uint32_t ordinal) {
@@ -38,6 +40,10 @@ struct DeliveryNotes {
         return urgent.set(ordinal);
       case DeliveryNote::lost:
         return lost.set(ordinal);
+      case DeliveryNote::kept:
+        if (ordinal < kept_below) return false;
+        kept_below = ordinal + 1;
+        return true;
     }
     return false;
   }

@@ -66,6 +66,11 @@ inline RecordHead load_head(const std::byte* p) {
 inline BodyReference body_reference(const std::byte* p, const RecordHead& head) {
   return BodyReference::load(p + head.length - kBodyReferenceBytes);
 }
+/// Returns the file in which a start finds the body of a live record.
+inline BodyReference lasting_body_reference(const std::byte* p, const RecordHead& head) {
+  const BodyReference body = body_reference(p, head);
+  return (head.flags & kFlagPersistent) != 0 ? body : body.persistent_copy();
+}
 /// The size of the message's body, wherever that is stored.
 inline uint32_t body_size(const std::byte* p, const RecordHead& head) {
   return head.has_body_file() ? body_reference(p, head).size : head.body_bytes();

@@ -46,6 +46,8 @@ bool AckRewrite::write() {
     put_notes(state_->notes.admitted, DeliveryNote::admitted);
     put_notes(state_->notes.urgent, DeliveryNote::urgent);
     put_notes(state_->notes.lost, DeliveryNote::lost);
+    if (const uint32_t kept = state_->notes.kept_below; kept > 0)
+      put_delivery_note(events_, 0, DeliveryNote::kept, kept);
     for (uint32_t i = 0; (i = replay_.closed_moves.find(i, state_->count, true)) < state_->count;) {
       put_move_closed(events_, i++);
       flush(StagedAcks::kPieceBytes);

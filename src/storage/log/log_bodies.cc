@@ -63,7 +63,12 @@ class LogBodies::Check final : public Reading {
 class LogBodies::Copy final : public Reading {
  public:
   Copy(BodyStore& store, const Segment& of, uint32_t offset, const RecordHead& head)
-      : Reading(of.number), store_(store), files_(of.files), offset_(offset), head_(head) {}
+      : Reading(of.number),
+        store_(store),
+        files_(of.files),
+        offset_(offset),
+        head_(head),
+        persistent_((head.flags & kFlagPersistent) != 0 || head.ordinal < of.notes.kept_below) {}
 
   std::string run() override {
     std::string failure = body ? copy_step() : begin();
@@ -78,8 +83,7 @@ class LogBodies::Copy final : public Reading {
     checksum_ = checksum(front.data() + 4, front.size() - 4, files_->seed());
     done_ = 0;
     // A dead letter may come to refer to the copy, so it is as durable as the record.
-    const bool persistent = (head_.flags & kFlagPersistent) != 0;
-    body = std::static_pointer_cast<StoredBody>(store_.create(head_.body_bytes(), {persistent}));
+    body = std::static_pointer_cast<StoredBody>(store_.create(head_.body_bytes(), {persistent_}));
     return copy_step();
   }
 
@@ -107,6 +111,7 @@ class LogBodies::Copy final : public Reading {
   const std::shared_ptr<SegmentFiles> files_;
   const uint32_t offset_;
   const RecordHead head_;
+  const bool persistent_;
   uint32_t checksum_ = 0;
 };
 
@@ -136,7 +141,7 @@ Body LogBodies::body_of(const Position& position, const std::byte* record, const
   const Entry& entry = entries_[position];
   if (!head.has_body_file()) return Body(*entry.reading->body);
   // This record failed its checksum at the start, but not now.
-  if (!entry.body) add(position, store_.open(body_reference(record, head)));
+  if (!entry.body) add(position, store_.open(lasting_body_reference(record, head)));
   return Body(*entry.body);
 }
 
@@ -177,6 +182,37 @@ Fetch LogBodies::copy_out(const Segment& segment, uint32_t offset, const RecordH
   return Fetch::pending;
 }
 
+KeepProgress LogBodies::keep_transient() {
+  if (!keeping_) keeping_ = std::make_shared<Keeping>();
+  if (keeping_->copying || !keeping_->failure.empty())
+    return {.failure = std::exchange(keeping_->failure, {})};
+  const auto next = std::find_if(
+      entries_.lower_bound(keeping_->next), entries_.end(),
+      [](const auto& one) { return one.second.body && !one.second.body->persistent(); });
+  if (next == entries_.end()) return {.done = true};
+  keeping_->next = next->first;
+  keeping_->copying = true;
+  next->second.body->copy_to_persistent(
+      log_.shard.shard(), [this, alive = std::weak_ptr(keeping_)](const auto& copied) {
+        if (!alive.expired()) take_copy(copied);
+      });
+  return {};
+}
+
+/// A damaged body stays as it is, and is reported when its record's turn comes.
+void LogBodies::take_copy(const StoredBody::Copied& copied) {
+  keeping_->copying = false;
+  keeping_->failure = copied.failure;
+  if (const auto entry = entries_.find(keeping_->next); copied.copy && entry != entries_.end()) {
+    disk_bytes_ -= copied.copy->size();
+    replaced_.push_back(std::move(entry->second.body));
+    add(entry->first, copied.copy);
+    log_.list_sweep();
+  }
+  if (copied.failure.empty()) ++keeping_->next.ordinal;
+  log_.wake();
+}
+
 void LogBodies::take_gone(const Segment& segment, OrdinalRun run) {
   const Position end{segment.number, run.first + run.count};
   for (auto it = entries_.lower_bound({segment.number, run.first});
@@ -201,6 +237,7 @@ void LogBodies::sweep() {
     log_.list_lazy();
   }
   gone_.clear();
+  replaced_.clear();
   // A full disk may need this space to store the settlements. If the process dies first, the next
   // start reports the bodies of these settled messages as missing, and nothing is lost.
   if (log_.store().barrier->alarm().refuses_appends()) {
@@ -210,6 +247,7 @@ void LogBodies::sweep() {
 }
 
 void LogBodies::release_all() {
+  keeping_.reset();
   gone_.merge(entries_);
   for (const auto& entry : std::exchange(gone_, {})) store_.unpin(pin_of(entry.first));
   disk_bytes_ = 0;

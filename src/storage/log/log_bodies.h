@@ -6,6 +6,7 @@
 
 #include "storage/bodies/stored_body.h"
 #include "storage/log/segment.h"
+#include "tarrymq/storage/backlog_log.h"
 #include "tarrymq/storage/message_log.h"
 
 namespace tarry {
@@ -30,6 +31,9 @@ class LogBodies {
   Fetch copy_out(const Segment& segment, uint32_t offset, const RecordHead& head,
                  const std::byte*& front);
 
+  /// Replaces the transient files with persistent copies, one after the other.
+  KeepProgress keep_transient();
+
   /// Takes the bodies of the records in `run` that are gone. They stay valid until sweep().
   void take_gone(const Segment& segment, OrdinalRun run);
   /// Releases the taken bodies as soon as their records are durably gone.
@@ -51,12 +55,20 @@ class LogBodies {
     std::shared_ptr<StoredBody> body;  // null if the record holds its body itself
     std::shared_ptr<Reading> reading;  // the check of `body`, or else the copy
   };
+  struct Keeping {
+    Position next;  // The bodies before it are done.
+    bool copying = false;
+    std::string failure;
+  };
+  void take_copy(const StoredBody::Copied& copied);
   Origin pin_of(const Position& position) const;
 
   LogContext& log_;
   BodyStore& store_;
   std::map<Position, Entry> entries_, gone_;
   std::vector<std::shared_ptr<std::vector<Origin>>> releasing_;  // pins that wait for the barrier
+  std::shared_ptr<Keeping> keeping_;
+  std::vector<std::shared_ptr<StoredBody>> replaced_;  // They may be lent out until sweep().
   uint64_t disk_bytes_ = 0;
 };
 

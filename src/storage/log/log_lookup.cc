@@ -257,8 +257,9 @@ Fetch LogReader::next_fresh_in(Segment& segment, const Position& from, Fetched& 
   if (segment.number < from.segment || segment.all_gone()) return Fetch::none;
   uint32_t ordinal = delivered_in(segment);
   if (segment.number == from.segment) ordinal = std::max(ordinal, from.ordinal);
-  for (; ordinal < segment.count; ++ordinal) {
-    if (segment.is_gone(ordinal) || segment.not_fresh.test(ordinal)) continue;
+  for (; (ordinal = segment.not_fresh.find(ordinal, segment.count, false)) < segment.count;
+       ++ordinal) {
+    if (segment.is_gone(ordinal)) continue;
     uint32_t offset = 0;
     LocatedRecord at;
     const Fetch result = find_record(segment, {segment.number, ordinal, 0}, offset, at);

@@ -26,6 +26,8 @@ void LogReader::fill(const Segment& segment, uint32_t ordinal, uint32_t offset,
   out.position = {segment.number, ordinal, offset};
   if (at.head.has_body_file() || at.copied) [[unlikely]]
     out.record.body = log_.make_bodies().body_of(out.position, at.bytes, at.head);
+  if (ordinal < segment.notes.kept_below) [[unlikely]]
+    out.record.persistent |= !out.record.body.in_transient_file();
   out.counter = out.record.counter;
   if (!segment.counters.empty()) out.counter = std::max(out.counter, segment.counters.get(ordinal));
   out.redelivered = out.counter > 0 || segment.found_delivered(ordinal);

@@ -131,8 +131,10 @@ FileError LogRecovery::recover_segment(const ListedSegment& found) {
     forget_in_journal(found.key);  // these events are about another segment with the same number
   }
   segment.keep_found_notes();
-  if (opening.summary.persistent > 0) segment.persistent_ms = opening.summary.last_published_ms;
-  segment.found_ttl = opening.summary.may_have_ttl;
+  const bool has_kept = segment.notes.kept_below > 0;  // The summary says nothing about those.
+  if (opening.summary.persistent > 0 || has_kept)
+    segment.persistent_ms = opening.summary.last_published_ms;
+  segment.found_ttl = opening.summary.may_have_ttl || has_kept;
   segment.may_hold_letters = opening.summary.origins > 0 || opening.summary.refused_letters ||
                              (samples && sample_has_letter(opening));
   if (opening.records.error()) return error_of(opening.records);

@@ -140,7 +140,8 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
                                     uint32_t offset) {
   Segment& segment = *opening.segment;
   for (uint32_t i = ordinal; i < ordinal + run.count; ++i, offset += run.bytes) {
-    if (!run.persistent) {
+    const bool persistent = run.persistent || i < segment.notes.kept_below;
+    if (!persistent) {
       segment.mark_gone({i, 1});
       segment.forget_texts({i, 1});
       if (run.body_bytes > 0) continue;
@@ -148,7 +149,7 @@ void LogRecovery::take_stock_of_run(Opening& opening, const IndexRun& run, uint3
     if (run.origin && !opening.events.closed_moves.test(i)) {
       std::byte head[kHeadBytes + kOriginBytes];
       // A transient record without a header stands for a move that was dropped as a duplicate.
-      if (read_at(opening, offset, head) && (run.persistent || load_head(head).header_bytes == 0)) {
+      if (read_at(opening, offset, head) && (persistent || load_head(head).header_bytes == 0)) {
         Origin origin = decode_origin(head);
         origin.sole = load_head(head).hops == 0;
         origin.body_bytes = run.body_bytes;
@@ -183,7 +184,7 @@ void LogRecovery::add_body(Opening& opening, const Position& position, uint32_t 
   // The damage is reported when the record's turn comes.
   if (!head || head->kind != RecordKind::record || !head->has_body_file())
     return bodies.doubt_references();
-  log_.make_bodies().add(position, bodies.open(body_reference(record.data(), *head)));
+  log_.make_bodies().add(position, bodies.open(lasting_body_reference(record.data(), *head)));
 }
 
 void LogRecovery::add_dying(Opening& opening, const Position& position, uint32_t body_bytes) {
@@ -204,7 +205,7 @@ void LogRecovery::add_parked(Opening& opening, const IndexRun& run, uint32_t ord
   const uint64_t place = opening.events.last_park.get(ordinal);
   if (!opening.acks.read_buffered(event, place, segment.events_offset)) return;
   const AckPark park = load_park(event.data());
-  const uint64_t queue_ttl_ms = options_.queue_ttl_ms;
+  const uint64_t queue_ttl_ms = options_.queue_ttl_ms(segment.number);
   bool needs_head = false;
   RecoveredPark out = park_of(park, {segment.number, ordinal, offset}, run, queue_ttl_ms,
                               [&](uint32_t at, std::span<std::byte> head) {
@@ -243,7 +244,7 @@ void LogRecovery::keep_batch(Opening& opening) {
   kept.records_end = segment.end;
   kept.index_bytes = opening.summary.index_bytes;
   if (!opening.index_written) kept.index = std::make_shared<std::vector<std::byte>>(opening.index);
-  kept.queue_ttl_ms = options_.queue_ttl_ms;
+  kept.queue_ttl_ms = options_.queue_ttl_ms(segment.number);
   kept.count = static_cast<uint32_t>(opening.batch.count);
   opening.batch.segment = segment.number;
   opening.batch.ordinals = segment.count;

@@ -86,6 +86,32 @@ void LogWriter::seal_last() {
   log_.list_sweep();
 }
 
+void LogWriter::continue_from(uint32_t number) {
+  seal_last();
+  number_from(number);
+  raise_floor(log_.store().segment_floor, std::min(number, UINT32_MAX / 2));
+}
+
+/// The records are already on their way to the disk, or there. Only a start has to be told. That
+/// waits for the bodies, because it would report their absence as damage.
+KeepProgress LogWriter::keep_transient() {
+  for (const auto& segment : log_.segments) {
+    if (segment->transient_end <= segment->notes.kept_below) continue;
+    segment->notes.kept_below = segment->transient_end;
+    segment->persistent_ms = last_published_ms_;
+  }
+  if (log_.bodies) {
+    if (KeepProgress bodies = log_.bodies->keep_transient(); !bodies.done) return bodies;
+  }
+  for (const auto& segment : log_.segments) {
+    const uint32_t count = std::exchange(segment->transient_end, 0);
+    if (count == 0) continue;
+    put_delivery_note(segment->next_event(), 0, DeliveryNote::kept, count);
+    log_.touch(*segment, true);
+  }
+  return {.done = true};
+}
+
 void LogWriter::seal_by_age() {
   if (log_.segments.empty()) return;
   const Segment& last = *log_.segments.back();
@@ -183,7 +209,11 @@ Result<Position> LogWriter::append(const RecordParts& parts) {
   if (!segment->dirty) log_.touch(*segment, false);
   if (log_.options.durable) {
     log_.urgent |= unhanded_bytes_ >= kUnhandedBytesMax;
-    if (parts.persistent) segment->persistent_ms = last_published_ms_;
+    if (parts.persistent) {
+      segment->persistent_ms = last_published_ms_;
+    } else {
+      segment->transient_end = segment->count;
+    }
     if (parts.persistent || log_.urgent) {
       log_.list_dirty(parts.persistent);
     } else {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include "storage/log/compactor.h"
+#include "tarrymq/storage/backlog_log.h"
 
 namespace tarry {
 
@@ -24,7 +25,14 @@ class LogWriter {
   Result<Position> append(const RecordParts& parts);
   /// Makes the next record begin a segment.
   void seal_last();
-  /// Does so if new records would make the window keep settled ones for much too long.
+  /// See BacklogLog for these three.
+  uint32_t next_number() const {
+    return static_cast<uint32_t>(std::min<uint64_t>(next_number_, UINT32_MAX));
+  }
+  void continue_from(uint32_t number);
+  KeepProgress keep_transient();
+  /// Seals the last segment if new records would make the window keep settled ones for much too
+  /// long.
   void seal_by_age();
   /// Adds what is not handed over yet. Returns true if it owes durability.
   bool hand_over(Submission& submission);

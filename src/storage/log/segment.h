@@ -68,6 +68,7 @@ struct Segment {
   bool dirty = false;             // in the log's list of segments to hand over
   bool found_ttl = false;         // it was recovered, and some record may have its own time to live
   bool may_hold_letters = false;  // Some record may have come here as a dead letter.
+  uint32_t transient_end = 0;     // behind the last transient record that no note keeps yet
   uint32_t first_ordinal = 0;  // where a cursor that comes in begins
   uint32_t first_offset = kFileHeaderBytes;
   LazyContainer<LookUps> look_ups;

@@ -189,6 +189,7 @@ class SegmentInspector {
     for (InspectedRecord& r : out_.records) {
       r.delivered |= notes_.urgent.test(r.ordinal) && notes_.shown.test(r.ordinal);
       r.delivered &= !notes_.undelivered.test(r.ordinal);
+      r.kept = r.ordinal < notes_.kept_below;
     }
     if (at < bytes.size()) {
       out_.damage.push_back(

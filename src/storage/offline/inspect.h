@@ -23,11 +23,17 @@ struct InspectedRecord {
   RecordHead head{};
   uint32_t counter = 0;    // the latest
   bool delivered = false;  // below the delivered mark
+  bool kept = false;       // It counts as persistent, whatever its head says.
   bool has_origin = false;
   Origin origin;
   uint64_t due_ms = 0;           // parked
   std::string error;             // the last text, ""
   std::vector<std::byte> bytes;  // the whole record
+
+  /// Requires head.has_body_file().
+  BodyReference body_file() const {
+    return kept ? lasting_body_reference(bytes.data(), head) : body_reference(bytes.data(), head);
+  }
 };
 
 /// One segment with its ack log.

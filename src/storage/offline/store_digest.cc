@@ -39,7 +39,7 @@ class SegmentDigest {
   const uint32_t seed_;
   std::vector<bool> gone_;
   uint64_t messages_ = 0, digest_ = 0, bad_bodies_ = 0;
-  uint32_t damage_at_ = 0;
+  uint32_t damage_at_ = 0, kept_below_ = 0;
 };
 
 std::string SegmentDigest::read_acks(StreamReader acks) {
@@ -49,6 +49,8 @@ std::string SegmentDigest::read_acks(StreamReader acks) {
     const auto event = decode_event(ByteSpan(bytes).subspan(at), seed_);
     at += event ? event->bytes : 1;
     if (!event) continue;
+    if (event->note == DeliveryNote::kept)
+      kept_below_ = std::max(kept_below_, event->first + event->count);
     event->for_each_gone([this](uint64_t first, uint64_t count) {
       for (uint64_t i = first; i < std::min(first + count, gone_.size()); ++i) gone_[i] = true;
     });
@@ -64,7 +66,8 @@ void SegmentDigest::add_record(StreamReader& records, uint32_t at, const RecordH
   digest_ = extend_digest(digest_, bytes);
   if (!head.has_body_file() || !records.read_buffered(bytes, at + head.length - bytes.size(), end))
     return;
-  const BodyReference body = BodyReference::load(bytes.data());
+  BodyReference body = BodyReference::load(bytes.data());
+  if ((head.flags & kFlagPersistent) == 0) body = body.persistent_copy();
   if (!verify_body(files_, data_dir_, body, 0, body.size).failure.empty()) ++bad_bodies_;
 }
 
@@ -78,7 +81,8 @@ std::string SegmentDigest::read_records(StreamReader records) {
       damage_at_ = at;
       break;
     }
-    const bool is_message = head->kind == RecordKind::record && (head->flags & kFlagPersistent) &&
+    const bool lasts = (head->flags & kFlagPersistent) != 0 || head->ordinal < kept_below_;
+    const bool is_message = head->kind == RecordKind::record && lasts &&
                             head->ordinal < gone_.size() && !gone_[head->ordinal];
     if (is_message) add_record(records, at, *head);
     at += std::min(end - at, head->kind == RecordKind::skip ? head->header_bytes : head->length);

@@ -69,7 +69,11 @@ int Model::consumer_count(int queue) const {
 
 int Model::expiry(const Copy& copy) const {
   const int own = message(copy).ttl;
-  const int ttl = std::min(own == kUnset ? kNever : own, setting(copy.queue, Option::ttl));
+  // The queue's TTL is the longest that it has had since the arrival (retry-spec 26).
+  int ttl = setting(copy.queue, Option::ttl);
+  const std::vector<int>& earlier = earlier_ttls(copy.queue);
+  for (int era = copy.era; era < std::ssize(earlier); ++era) ttl = std::max(ttl, earlier[era]);
+  if (own != kUnset) ttl = std::min(ttl, own);
   return ttl == kNever || copy.queue == kHolding ? kNever : copy.since + ttl;
 }
 
@@ -173,7 +177,8 @@ Model::Events Model::first_in_line(const Events& events) const {
     if (arrivals) return x.departure < y.departure;
     if (a.run == &Model::redrive && x.priority != y.priority) return x.priority > y.priority;
     return x.order < y.order &&
-           std::tie(x.priority, x.due, x.taken) == std::tie(y.priority, y.due, y.taken) &&
+           std::tie(x.priority, x.due, x.taken, x.era) ==
+               std::tie(y.priority, y.due, y.taken, y.era) &&
            message(x).ttl == message(y).ttl;
   };
   Events first;
@@ -203,6 +208,7 @@ bool Model::apply(const Event& event) {
   if (!(this->*event.run)(event.first, event.second)) return false;
   std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
   if (in_order_) number_departures();
+  keep_backlogs();
   std::sort(copies_.begin(), copies_.end());
   for (int queue = 0; queue < kQueues; ++queue) {
     choose_active_consumer(queue);

@@ -161,7 +161,13 @@ class Model {
   bool change_rule(int number);
   bool change_override(int number);
   bool is_retry_change_under_way() const;
-  bool change_policy(int number);
+  /// With `overtakes`, the queue has not seen the policy before this one.
+  bool change_policy(int number, int overtakes);
+  const std::vector<int>& earlier_ttls(int queue) const {
+    return catalog_->ttls[definition(queue).earlier_ttls];
+  }
+  void keep_backlogs();
+  void promise_backlogs();
   void store_counters();
 
   // model_flow.cc: groups, order, rates, breakers, suspects and pauses

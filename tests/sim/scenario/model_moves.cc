@@ -179,6 +179,7 @@ Copy Model::arrival(const Copy& from, int queue) {
   copy.message = catalog_->messages.add(content);
   copy.priority = std::min(content.priority, declared(queue).get(Option::priorities, 0));
   copy.since = now();
+  copy.era = static_cast<int>(earlier_ttls(queue).size());
   copy.stored = !content.persistent && (from.stored != 0 || keeps_jobs(queue));
   copy.lineage = published ? content.id * (kQueues + 1) + queue : from.lineage;
   copy.automatic_deaths = forbidden_queues(from);

@@ -10,7 +10,7 @@ bool Model::operate(int number) {
   Definition& changed = queues_[step.queue].definition;
   if (step.changes_rule()) return change_rule(number);
   if (step.action >= Action::set_flow) return operate_flow(number);
-  if (step.action == Action::set_policy) return change_policy(number);
+  if (step.action == Action::set_policy) return change_policy(number, 0);
   if (step.action == Action::set_override || step.action == Action::remove_override)
     return change_override(number);
   if (step.action == Action::cancel_redrive) {

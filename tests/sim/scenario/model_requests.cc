@@ -63,6 +63,11 @@ void Model::offer_request(int number, Events& events) const {
     if (copy.request == number && (alive(copy) || copy.queue == kUnset)) return;
   }
   events.push_back({&Model::advance, number, kUnset});
+  for (int earlier = 0; earlier < number && step.action == Action::set_policy; ++earlier) {
+    const Step& other = request(earlier).step;
+    if (other.action == step.action && other.queue == step.queue)
+      events.push_back({&Model::change_policy, number, 1});
+  }
   if (step.action != Action::get || !asks_queue || progress.lost_queue || progress.phase > 1)
     return;
   for (const Offer& offer : offers_to_get(step)) {

@@ -70,6 +70,11 @@ void Model::note_unwritten(const Model& before) {
   for (int queue = 0; queue < kQueues; ++queue) {
     if (before.definition(queue) == definition(queue)) continue;
     insert_sorted(unwritten_definitions_, before.definition(queue));
+    if (Definition lagging = definition(queue);
+        lagging.earlier_ttls != before.definition(queue).earlier_ttls) {
+      lagging.ttls_lag = 1;
+      insert_sorted(unwritten_definitions_, lagging);
+    }
     if (promised_)
       std::erase_if(unwritten_definitions_, [&](const Definition& d) { return d.queue == queue; });
   }
@@ -198,6 +203,11 @@ void Model::restart() {
   for (int queue = 0; queue < kQueues; ++queue) {
     if (!durable(queue)) remove_queue(queue, 0);
     adopt_rule(queue, 0);
+    const int eras = static_cast<int>(earlier_ttls(queue).size()) -
+                     std::exchange(queues_[queue].definition.ttls_lag, 0);
+    for (Copy& copy : copies_) {
+      if (copy.queue == queue) copy.era = std::clamp(eras, 0, copy.era);
+    }
     const RedrivePlan& plan = definition(queue).redrive;
     queues_[queue].redrive_left = plan.matched;
     queues_[queue].redrive_may_end = catalog_->steps[plan.step].has(Option::limit);

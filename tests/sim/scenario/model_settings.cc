@@ -83,7 +83,10 @@ bool Model::change_rule(int number) {
   for (int queue = 0; queue < kQueues; ++queue) {
     if (queues_[queue].rule != winning_rule(queue)) return false;
   }
-  if (request(number).answer) stored_rules_ = rules_;
+  if (request(number).answer) {
+    stored_rules_ = rules_;
+    promise_backlogs();
+  }
   return answer(number, "ok");
 }
 
@@ -108,15 +111,37 @@ bool Model::is_retry_change_under_way() const {
   return false;
 }
 
-bool Model::change_policy(int number) {
+bool Model::change_policy(int number, int overtakes) {
   const Step& step = request(number).step;
   int& policy = queues_[step.queue].definition.policy;
   const bool removes =
       !step.has(Option::ttl) && !step.has(Option::max_length) && !step.has(Option::limit);
   if (removes && policy == 0) return answer(number, "404");
+  const int ttl_before = setting(step.queue, Option::ttl);
   policy = removes ? 0 : catalog_->steps.add(step);
+  if (exists(step.queue) && overtakes == 0 && setting(step.queue, Option::ttl) != ttl_before) {
+    std::vector<int> ttls = earlier_ttls(step.queue);
+    ttls.push_back(ttl_before);
+    queues_[step.queue].definition.earlier_ttls = catalog_->ttls.add(ttls);
+  }
   promised_ = request(number).answer.has_value();
   return answer(number, "ok");
+}
+
+/// A queue that begins to keep jobs stores its transient messages (retry-spec 50).
+void Model::keep_backlogs() {
+  for (Copy& copy : copies_) {
+    if (copy.stored == 0 && copy.queue != kUnset && !message(copy).persistent && alive(copy) &&
+        !moving(copy) && keeps_jobs(copy.queue))
+      copy.stored = copy.kept = 1;
+  }
+}
+
+/// No crash loses those messages any more.
+void Model::promise_backlogs() {
+  for (const Copy& copy : copies_) {
+    if (copy.kept != 0) std::erase(unwritten_, Version{copy.lineage, 0});
+  }
 }
 
 /// A queue that has begun to count stores the counters that it had only in memory. No answer waits

@@ -31,6 +31,7 @@ struct Copy {
   // any order. Each gets a `rank` among them when it first shows up at the head.
   int order = 0, rank = kNever;
   int message = 0, priority = 0, since = 0;
+  int era = 0;      // how many earlier TTLs its queue had when it arrived
   int lineage = 0;  // stays the same when it moves
   Place place = Place::ready;
   int counter = 0, stored_counter = 0, redelivered = 0, error = 0;
@@ -42,6 +43,7 @@ struct Copy {
   int automatic_deaths = 0;  // has a bit for each queue that it may not enter (retry-spec 31)
   int may_escape_redrive = 0;
   int stored = 0;     // a queue that stores every message has had it
+  int kept = 0;       // it was already there when that began
   int taken = 0;      // it has been out since the broker started
   int delivered = 0;  // it is out, and not merely for an inspection
   int hid_count = 0;  // it went out while its queue did not count
@@ -92,6 +94,8 @@ struct Definition {
   int flow = 0;                         // the step that set the flow override
   std::array<int, kKeys> exceptions{};  // steps
   int had_flow = 0, paused_until = 0;
+  int earlier_ttls = 0;  // in Catalog::ttls
+  int ttls_lag = 0;      // a crash has kept the last change of the TTL, but not when it came
   friend auto operator<=>(const Definition&, const Definition&) = default;
 };
 
@@ -184,6 +188,7 @@ struct Catalog {
   const History& history;
   Interned<Step> steps{};
   Interned<Message> messages{};
+  Interned<std::vector<int>> ttls{};
   Interned<std::vector<Copy>> versions{};
   uint64_t shuffle = 0;  // if set, events are tried in an order that it decides
   bool tries_in_order = false;  // see Model::keep_order()

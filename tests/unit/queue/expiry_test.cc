@@ -11,6 +11,10 @@ using Strings = std::vector<std::string>;
 class Expiry : public QueueWorld {
  protected:
   Expiry() { dead_letter_to("dead"); }
+  void set_ttl(uint64_t ttl_ms) {
+    settings_.message_ttl_ms = ttl_ms;
+    on_shard([&] { queue_->apply(settings_); });
+  }
   Strings dead() {
     Strings out;
     for (const auto& letter : letters_->letters) out.push_back(letter.body);
@@ -104,17 +108,67 @@ TEST_F(Expiry, OneThatComesBackBeforeItsTimeExpiresOnTime) {
   EXPECT_EQ(get_body(), "first");
 }
 
-TEST_F(Expiry, ATtlThatAPolicySetsHoldsForWhatWasRequeuedToo) {
+TEST_F(Expiry, Rule26_ANewTtlSparesWhatIsReadyOrOut) {
   declare();
-  publish({"a", "b"});
+  publish({"a", "b", "c"});
   auto a = get(), b = get();
-  settle(Outcome::nack_requeue, {*a, *b});
-  settings_.message_ttl_ms = 500;
-  on_shard([&] { queue_->apply(settings_); });
+  settle(Outcome::nack_requeue, {*a});
+  set_ttl(500);
+  publish({"later"});
   advance(499);
-  EXPECT_EQ(ready(), 2u);
+  EXPECT_EQ(ready(), 3u);
   advance(1);
-  EXPECT_EQ(dead(), (Strings{"a", "b"}));
+  settle(Outcome::nack_requeue, {*b});
+  EXPECT_EQ(dead(), (Strings{"later"}));
+  EXPECT_EQ(ready(), 3u);
+}
+
+TEST_F(Expiry, Rule26_EachMessageKeepsTheLongestTtlSinceItsArrival) {
+  identity_.max_priority = 1;
+  settings_.message_ttl_ms = 9000;
+  declare();
+  publish({"9000"});
+  set_ttl(100);
+  publish({.body = "raised to 5000", .priority = 1});
+  set_ttl(5000);
+  set_ttl(3000);
+  publish({"3000"});
+  set_ttl(1000);
+  publish({"1000"});
+  restart();
+  Strings expected;
+  int64_t now_ms = 0;
+  for (const auto& [at_ms, body] :
+       {std::pair{1000, "1000"}, {3000, "3000"}, {5000, "raised to 5000"}, {9000, "9000"}}) {
+    advance(at_ms - 1 - std::exchange(now_ms, at_ms));
+    EXPECT_EQ(dead(), expected);
+    advance(1);
+    expected.emplace_back(body);
+    wait_until([&] { return dead() == expected; });
+  }
+}
+
+TEST_F(Expiry, Rule26_AStartFinishesAChangeThatTheQueueHasMissed) {
+  declare();
+  set_ttl(9000);
+  publish({"backlog"});
+  settings_.message_ttl_ms = 100;
+  restart();
+  publish({"later"});
+  restart();
+  advance(8999);
+  wait_until([&] { return !dead().empty(); });
+  EXPECT_EQ(dead(), (Strings{"later"}));
+}
+
+TEST(TtlHistories, Rule26_TheyAreBoundedAndNeverShortenALife) {
+  TtlHistory history{1000};
+  for (uint32_t n = 1; n < 100; ++n) history.change(1000 - n, n);
+  EXPECT_EQ(history.earlier.size(), TtlHistory::kEarlierMax);
+  for (uint32_t n = 0; n < 99; ++n) EXPECT_GE(history.ttl_ms_in(n), 1000 - n);
+  EXPECT_EQ(history.ttl_ms_in(99), 901U);
+  history.change(UINT64_MAX, 0);
+  EXPECT_TRUE(history.earlier.empty());
 }
 
 TEST_F(Expiry, ATtlOfZeroGoesAtOnceOrNever) {

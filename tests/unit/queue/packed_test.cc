@@ -143,8 +143,9 @@ TEST_F(HeldReturns, APurgeOfTheirGroupLeavesTheBytesOfOthers) {
   EXPECT_EQ(gets(), "");
 }
 
-TEST_F(HeldReturns, ALaterTtlFindsAllOfThem) {
+TEST_F(HeldReturns, ARaisedTtlFindsAllOfThem) {
   retry_queue(1000);
+  settings_.message_ttl_ms = 2000;
   apply();
   deliver_all(many("a", 300) + " " + many("b", 300));
   nack(many("a", 300));

@@ -9,6 +9,7 @@
 #include "queue/consumers/deliveries.h"
 #include "queue/consumers/gets.h"
 #include "queue/intake.h"
+#include "queue/ready/backlog.h"
 #include "support/queue_world.h"
 #include "tarrymq/amqp/route.h"
 
@@ -292,8 +293,8 @@ TEST_F(QueuePart, ExpiryForgetsATtlThatAPolicyHasRaised) {
     parts.settlement.settle(Outcome::nack_requeue, std::span(&message, 1));
     parts.expiry.expire(false);
     settings_.message_ttl_ms = 500;
-    change_settings();
-    parts.expiry.watch_again();
+    EXPECT_TRUE(Backlog(*context_, *lanes_).apply(settings_));
+    parts.expiry.note_new_rules();
   });
   advance(499);
   step([&] { parts.expiry.expire(false); });

@@ -350,8 +350,8 @@ TEST_F(WithoutRestart, ARaisedOrRemovedTtlSparesMessagesThatCameBack) {
 
 TEST_F(WithoutRestart, AReturnExpiresUnderAVeryShortOrVeryLongTtl) {
   retry_queue(100);
-  for (const int64_t ttl_ms : {int64_t{50}, int64_t{1} << 33}) {
-    settings_.message_ttl_ms.reset();
+  for (const int64_t ttl_ms : {int64_t{151}, int64_t{1} << 33}) {
+    settings_.message_ttl_ms = 150;
     declare();
     publish({"a"});
     settle(Outcome::reject_requeue, {next()});

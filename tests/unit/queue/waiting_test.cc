@@ -391,8 +391,9 @@ TEST_F(Waiting, Rule26_WhatExpiresWhileItWaitsIsListedByItsExpiry) {
   EXPECT_EQ(get_body(), "m0");
 }
 
-TEST_F(Waiting, Rule26_ATtlThatAPolicySetsHoldsForWhatWaits) {
+TEST_F(Waiting, Rule26_ARaisedTtlHoldsForWhatWaits) {
   retry_queue(60'000, 1);
+  settings_.message_ttl_ms = 1500;
   declare();
   publish({"a"});
   settle(Outcome::nack_requeue, {*get()});
@@ -439,8 +440,9 @@ TEST_F(Waiting, Rule26_AChangedTtlHoldsFromThatMoment) {
   EXPECT_EQ(letters_->letters.size(), 1u);
 }
 
-TEST_F(Waiting, Rule26_ATtlThatIsSetHoldsForWhatLiesOnDiskToo) {
+TEST_F(Waiting, Rule26_ARaisedTtlHoldsForWhatLiesOnDiskToo) {
   retry_queue(60'000, 1);
+  settings_.message_ttl_ms = 1000;
   declare();
   store_->due().set_memory_budget(16);
   park(60, 3);
@@ -448,10 +450,10 @@ TEST_F(Waiting, Rule26_ATtlThatIsSetHoldsForWhatLiesOnDiskToo) {
   restart();
   settings_.message_ttl_ms = 2000;
   on_shard([&] { queue_->apply(settings_); });
-  // Once the last of them is to expire, all are.
+  // Once the first of them is to expire later, all are.
   wait_until([&] {
-    const WaitingPage page = list({.offset = 59, .count = 1});
-    return !page.messages.empty() && page.messages[0].expires;
+    const WaitingPage page = list({.count = 1});
+    return !page.messages.empty() && page.messages[0].due_ms > now() + 1000;
   });
   advance(1820);  // the first has been there for as long as that
   wait_until([&] { return !letters_->letters.empty(); });

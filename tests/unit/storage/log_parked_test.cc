@@ -24,7 +24,7 @@ class LogParkedTest : public LogTest {
     options.directory = store_->queue_directory(QueueId{7}) + "/0";
     options.queue_id = 7;
     options.label = [] { return "/ test"; };
-    options.queue_ttl_ms = queue_ttl_ms;
+    options.queue_ttl_ms = [=](uint32_t) { return queue_ttl_ms; };
     options.in_batch = [this](const RecoveredPark& park) { seen_.push_back(park); };
     collect_dying(options);
     auto log = MessageLog::open(*store_shard_, options);

@@ -207,9 +207,14 @@ std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Cli
   Queues after = queues.here;
   for (const Json& queue : answer->at("queues")) {
     after[place_of(queue)] = queue.at("after");
-    if (queue.at("risks").empty() || !holds_messages(queue)) continue;
+    Json risks = Json::array();
+    for (const Json& risk : queue.at("risks")) {
+      // A new TTL leaves the messages that are here alone.
+      if (!cell(risk).starts_with("message-ttl ")) risks.push_back(risk);
+    }
+    if (risks.empty() || !holds_messages(queue)) continue;
     found.endangered[place_of(queue)] = "it has messages here, and with the old broker's " +
-                                        new_sources(queue) + " " + joined(queue.at("risks"), ", ");
+                                        new_sources(queue) + " " + joined(risks, ", ");
   }
   found.expected = differences({queues.overview, queues.there, after}, {});
   found.lost_limits = about_lost_limits({queues.overview, queues.there, after});

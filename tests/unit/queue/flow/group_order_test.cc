@@ -362,6 +362,7 @@ TEST_F(Strict, F13_AHaltHasNoDueTime) {
 }
 
 TEST_F(Strict, F13_ATtlEndsAHaltAndRemovesTheMessagesBehindIt) {
+  settings_.message_ttl_ms = 4000;
   apply();
   send("a1", {.expiration = "3000"});
   send("b1 a2 b2");
@@ -375,8 +376,6 @@ TEST_F(Strict, F13_ATtlEndsAHaltAndRemovesTheMessagesBehindIt) {
   EXPECT_EQ(after(2999), "");
   EXPECT_EQ(after(1), "a2");
   EXPECT_EQ(dead(), "a1:expired");
-  settings_.message_ttl_ms = 4000;
-  apply();
   EXPECT_EQ(waits(), "b1/1!");
   EXPECT_EQ(after(1000), "");
   EXPECT_EQ(split(dead()).size(), 2u);

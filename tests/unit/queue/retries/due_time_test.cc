@@ -165,7 +165,41 @@ TEST_F(PlannedJobs, J27_ATimeThatAnOperatorHasChosenStays) {
   EXPECT_EQ(drain(), "a");
 }
 
+TEST_F(PlannedJobs, J8_WithoutAnExchangeATtlStartsAtTheDueTime) {
+  settings_.dead_letter_exchange.reset();
+  settings_.message_ttl_ms = 1000;
+  apply();
+  plan("a b", kHourMs);
+  plan("c", 2 * kHourMs);
+  act({.act = WaitingAct::postpone,
+       .filter = *MessageFilter::parse({{"state", "planned"}}),
+       .delay_ms = 1});
+  restart();  // The last park events do not say when the TTL starts.
+  advance(kHourMs + 900);
+  wait_until([&] { return ready() == 2; });
+  EXPECT_EQ(gets(1), "a");
+  advance(200);
+  EXPECT_EQ(ready(), 0U);
+  EXPECT_EQ(figure(Figure::planned), 1U);
+}
+
+TEST_F(PlannedJobs, J8_AnExpirationInABacklogWaitsForTheDueTimeToo) {
+  settings_.dead_letter_exchange.reset();
+  const auto due_by = std::exchange(settings_.jobs, nullptr);
+  apply();
+  FieldTable headers;
+  headers.set("at",
+              FieldValue::int64(static_cast<int64_t>(clock_.system_now().floor_ms()) + kHourMs));
+  send("a");
+  send("b", {.expiration = "1000", .headers = headers});
+  settings_.jobs = due_by;
+  apply();
+  advance(kHourMs + 900);
+  EXPECT_EQ(drain(), "a b");
+}
+
 TEST_F(PlannedJobs, J27_ATtlStillCountsElapsedTime) {
+  dead_letter_to("dead");
   settings_.message_ttl_ms = 2 * kHourMs;
   apply();
   plan("a", kHourMs);
