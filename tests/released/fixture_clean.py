@@ -396,6 +396,25 @@ def discard(shop: Ledger) -> Object:
     return answers
 
 
+def spare(shop: Ledger) -> Object:
+    """Stores backlogs from before retries and a TTL, and a duplicate. Returns what the API must show of that."""
+    for name in "kept", "spared":
+        shop.broker.api(f"queues/shop/{name}", {"durable": True}, "PUT")
+    for body in "transient", "transient and large " * 10_000:
+        del shop.publish("kept", body, delivery_mode=1)["may"]
+    shop.broker.api("queues/shop/kept/retry", {"min": 1000}, "PUT")
+    shop.publish("spared", "from before the TTL")
+    policy = {"pattern": "^spared$", "priority": 100, "definition": {"message-ttl": 60_000}}
+    shop.broker.api("policies/shop/spared", policy, "PUT")
+    shop.publish("spared", "expires while no broker runs", expect=False)
+    arguments = {"x-job-id-by": "message-id", "x-job-keep": "first"}
+    shop.broker.api("queues/shop/twice", {"durable": True, "arguments": arguments}, "PUT")
+    for body in "first", "duplicate":
+        shop.publish("twice", body, expect=body == "first", message_id="job")
+    duplicates = [{"payload": "duplicate", "reason": "duplicate"}]
+    return {"/api/messages/shop?queue=twice&state=discarded": {"items": duplicates}}
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -514,6 +533,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         answers.update(stream(shop))
         answers.update(trash(shop))
         answers.update(discard(shop))
+        answers.update(spare(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {

@@ -7,14 +7,14 @@ from pathlib import Path
 import pika
 import pytest
 
-from harness import DEADLINE_S, PROGRAM, ROOT, Broker
+from harness import DEADLINE_S, PROGRAM, ROOT, Broker, until
 
 pytestmark = pytest.mark.details
 # Each fixture uses what its format has added. The check knows no version before 0.4.
 ROWS = re.findall(r"^\| (\d+) \| \w+ \| `tests/released/(\w+)` \|",
                   Path(ROOT, "docs/internals/storage-versions.md").read_text(), re.M)
 FIXTURES = {int(number): name for number, name in ROWS if int(number) > 4}
-FIRST_VERSIONS = {13: 14, 14: 17, 15: 18}
+FIRST_VERSIONS = {13: 14, 14: 17, 15: 18, 16: 22}
 
 
 def going_back(data: object, version: str) -> subprocess.CompletedProcess[str]:
@@ -62,3 +62,23 @@ def test_a_purge_is_found_in_the_ack_log_of_a_queue_with_retries(broker: Broker)
     assert broker.stop() == 0
     [line] = going_back(broker.data, "0.17").stdout.splitlines()
     assert line.startswith("queue 'jobs' in vhost '/': 0.17 does not know discarded messages.")
+
+
+def test_a_backlog_that_an_older_version_would_lose_is_named_until_it_is_consumed(broker: Broker) -> None:
+    broker.start()
+    with pika.BlockingConnection(pika.URLParameters(broker.url)) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        for queue, delivery_mode in ("kept", 1), ("spared", 2):
+            channel.queue_declare(queue, durable=True)
+            channel.basic_publish("", queue, b"backlog", pika.BasicProperties(delivery_mode=delivery_mode))
+        broker.api("queues/%2F/kept/retry", {"min": 1000}, "PUT")
+        broker.api("policies/%2F/short", {"pattern": "^spared$", "definition": {"message-ttl": 60_000}}, "PUT")
+
+        def named() -> list[str]:
+            return re.findall(r"^queue '(\w+)'", going_back(broker.data, "0.21").stdout, re.M)
+
+        until(lambda: named() == ["kept", "spared"], "the check names both queues")
+        for queue in "kept", "spared":
+            assert channel.basic_get(queue, auto_ack=True)[2] == b"backlog"
+    until(lambda: going_back(broker.data, "0.21").returncode == 0, "nothing stands in the way")

@@ -15,6 +15,7 @@ struct DataSurvey {
   std::vector<std::pair<std::string, std::string>> definitions;  // keys and values, in key order
   std::set<uint64_t> logs;             // the ids of the queues and trashes that have one
   std::set<uint64_t> discarding_logs;  // those with an event of format 15
+  std::set<uint64_t> keeping_logs;     // those with a note that keeps transient records
   bool is_copy = false;                // See copy_mark.h.
 };
 

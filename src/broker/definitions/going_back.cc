@@ -8,6 +8,7 @@
 #include "broker/stored/flow_format.h"
 #include "broker/stored/formats.h"
 #include "broker/stored/stored_arguments.h"
+#include "broker/stored/stored_ttls.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/version.h"
@@ -85,6 +86,7 @@ class Search {
         break;
       case Kind::parameter:
         visit_link(object_from<ParameterInfo>(parts, table));
+        visit_ttls(object_from<ParameterInfo>(parts, table));
         break;
       case Kind::redrive:
         return visit_redrive(parts[0], table);
@@ -166,6 +168,13 @@ class Search {
            "Run resume_links, after pause_shovel if it must not run.");
   }
 
+  void visit_ttls(const ParameterInfo& parameter) {
+    if (parameter.component != StoredTtls::kComponent || !parameter.vhost.empty()) return;
+    const auto queue = whole_number<uint64_t>(parameter.name);
+    const auto ttls = StoredTtls::parse(parameter.value_json);
+    if (queue && ttls && !ttls->earlier.empty()) with_earlier_ttls_.insert(*queue);
+  }
+
   Result<void, std::string> visit_redrive(const std::string& id, const FieldTable& table) {
     const auto redrive = definition::redrive_from(id, table);
     if (!redrive) return redrive.error();
@@ -190,6 +199,12 @@ class Search {
       if (queue == queues_.end() || tombstones_.contains(id)) continue;
       if (!is_trash_id(QueueId{id}) && data_.discarding_logs.contains(id))
         note(queue->second, {feature::kDiscarded}, kDeleteQueue);
+      if (with_earlier_ttls_.contains(id)) {
+        note(queue->second, {feature::kEarlierTtls},
+             "Let consumers empty it, or remove message-ttl from its policy.");
+      }
+      if (!is_trash_id(QueueId{id}) && data_.keeping_logs.contains(id))
+        note(queue->second, {feature::kKeptBacklogs}, "Let consumers empty it.");
       if (is_trash_id(QueueId{id}) && may_lead)
         note(queue->second, {feature::kTrash},
              std::string(kDeleteQueue) + " A single broker does not need that.");
@@ -200,7 +215,7 @@ class Search {
   const DataSurvey& data_;
   const uint32_t cluster_format_;
   std::map<uint64_t, std::string> queues_;  // in words, by id
-  std::set<uint64_t> tombstones_;
+  std::set<uint64_t> tombstones_, with_earlier_ttls_;
   std::vector<std::string> lines_;
 };
 

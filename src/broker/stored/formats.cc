@@ -23,7 +23,7 @@ bool counts_days_of_month(const std::string& cron) {
 }  // namespace
 
 uint32_t first_version_of(uint32_t format) {
-  constexpr uint32_t kLastLikeItsVersion = 12, kLaterVersions[] = {14, 17, 18};
+  constexpr uint32_t kLastLikeItsVersion = 12, kLaterVersions[] = {14, 17, 18, 22};
   static_assert(kLastLikeItsVersion + std::size(kLaterVersions) == kNewestFormat);
   if (format <= kLastLikeItsVersion) return format;
   return format > kNewestFormat ? UINT32_MAX : kLaterVersions[format - kLastLikeItsVersion - 1];

@@ -59,10 +59,13 @@ inline constexpr Feature kDiscarded{15, "discarded messages"};
 inline constexpr Feature kTrashWithoutQueue{15, "trashes of deleted queues"};
 inline constexpr Feature kSchedulePauses{15, "schedules with a pause"};
 inline constexpr Feature kScheduleIdHeaders{15, "schedules with an id_header"};
+inline constexpr Feature kDuplicates{16, "duplicates in the trash"};
+inline constexpr Feature kEarlierTtls{16, "messages that are exempt from a policy's TTL"};
+inline constexpr Feature kKeptBacklogs{16, "transient messages that the queue has stored"};
 
 }  // namespace feature
 
-inline constexpr uint32_t kNewestFormat = 15;
+inline constexpr uint32_t kNewestFormat = 16;
 /// Returns the minor number of the version that added a format.
 uint32_t first_version_of(uint32_t format);
 

@@ -51,13 +51,19 @@ bool StoredTtls::restore(std::string_view name, const std::string& value) {
     return true;
   }
   const auto queue = whole_number<uint64_t>(name);
+  auto ttls = parse(value);
+  if (!queue || !ttls) return false;
+  unused_[*queue] = std::move(*ttls);
+  return true;
+}
+
+std::optional<TtlHistory> StoredTtls::parse(const std::string& value) {
   std::istringstream text(value);
   TtlHistory ttls;
-  if (!queue || !(text >> ttls.ttl_ms)) return false;
+  if (!(text >> ttls.ttl_ms)) return std::nullopt;
   for (TtlHistory::Earlier one; text >> one.below_segment >> one.ttl_ms;)
     ttls.earlier.push_back(one);
-  unused_[*queue] = std::move(ttls);
-  return true;
+  return ttls;
 }
 
 void StoredTtls::note_queue(const Registry& registry, QueueId id, const QueueIdentity& identity,

@@ -39,6 +39,7 @@ class StoredTtls {
   std::optional<TtlHistory> take(QueueId queue);
 
   static std::string key_of(QueueId queue);
+  static std::optional<TtlHistory> parse(const std::string& value);
   static void put(QueueId queue, const TtlHistory& ttls, DefinitionBatch& batch);
   static void put_mark(DefinitionBatch& batch);
   /// Adds the history of a new queue, if it needs one.

@@ -103,7 +103,7 @@ void DropLog::not_kept(DeathReason reason, uint64_t count) {
   const bool is_owed = is_duplicate ? queue_.identity.durable : queue_.settings().keeps_jobs;
   if (count == 0 || !is_owed || !trashes || queue_.identity.exclusive || queue_.figures().erased)
     return;
-  const char* why = trashes->why_closed(TrashKind::discarded);
+  const char* why = trashes->why_closed(is_duplicate ? TrashKind::duplicate : TrashKind::discarded);
   if (why == kTrashIsOff) return;
   if (!why) why = queue_.disk_refuses() ? "writes to the disk fail" : kTrashIsFull;
   const TrashLoss loss = is_duplicate         ? TrashLoss::duplicate

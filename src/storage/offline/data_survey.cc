@@ -34,6 +34,7 @@ Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
       for (const InspectedSegment& one : inspect_log(files, prefix + lane, log, Inspect::events)) {
         if (!one.error.empty()) return one.error;
         if (one.has_discards) survey.discarding_logs.insert(log.queue_id);
+        if (one.has_kept) survey.keeping_logs.insert(log.queue_id);
       }
     }
   }

@@ -227,6 +227,7 @@ class SegmentInspector {
         });
       case AckKind::raise:
         if (event.note) {
+          out_.has_kept |= event.note == DeliveryNote::kept;
           return each(event.first, event.count,
                       [&](const InspectedRecord& r) { notes_.apply(*event.note, r.ordinal); });
         }
