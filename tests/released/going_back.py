@@ -11,7 +11,7 @@ from harness import DEADLINE_S, PROGRAM, ROOT, Broker, until
 
 pytestmark = pytest.mark.details
 # Each fixture uses what its format has added. The check knows no version before 0.4.
-ROWS = re.findall(r"^\| (\d+) \| \w+ \| `tests/released/(\w+)` \|",
+ROWS = re.findall(r"^\| (\d+) \| \w+ \| `tests/released/(\w+)`",
                   Path(ROOT, "docs/internals/storage-versions.md").read_text(), re.M)
 FIXTURES = {int(number): name for number, name in ROWS if int(number) > 4}
 FIRST_VERSIONS = {13: 14, 14: 17, 15: 18, 16: 22}
