@@ -15,7 +15,13 @@ from harness.trash import figures, stored
 
 pytestmark = pytest.mark.details
 
-RULE = {"pattern": "^q$", "min": HOUR_MS}
+
+def lower_often(broker: Broker) -> None:
+    for ttl_ms in *range(HOUR_MS + 40, HOUR_MS, -1), 1:
+        set_ttl(broker, ttl_ms)
+
+
+RULE: dict[str, Any] = {"pattern": "^q$", "min": HOUR_MS}
 WAYS_TO_KEEP: dict[str, Callable[[Broker], Any]] = {
     "protect": lambda broker: Rig(broker).run("protect", "^q$"),
     "rule": lambda broker: broker.api("retry-rules/%2F/r", RULE, "PUT"),
@@ -29,7 +35,7 @@ WAYS_TO_KEEP: dict[str, Callable[[Broker], Any]] = {
 WAYS_TO_LIMIT: dict[str, Callable[[Broker], Any]] = {
     "policy": lambda broker: set_ttl(broker, 1),
     "operator-policy": lambda broker: set_ttl(broker, 1, "operator-policies"),
-    "lowered": lambda broker: [set_ttl(broker, ttl_ms) for ttl_ms in [*range(HOUR_MS + 40, HOUR_MS, -1), 1]],
+    "lowered": lower_often,
     "import": lambda broker: broker.api("definitions", {"policies": [
         {"vhost": "/", "name": "ttl", "pattern": "^q", "definition": {"message-ttl": 1}}]})}
 

@@ -78,7 +78,8 @@ def test_j5_a_time_that_cannot_be_read_halts_its_job_and_needs_action(rig: Rig) 
         rig.declare(queue)
         rig.publish(queue, "now", eta)
         rig.take(queue, "now")
-    mistaken = dict(zip(KINDS, [3600000, "5/1/2031 9:00:00 AM", "Thu May 01 09:00:00 CST 2031", "soon"] * 2))
+    values: list[Any] = [3600000, "5/1/2031 9:00:00 AM", "Thu May 01 09:00:00 CST 2031", "soon"]
+    mistaken = dict(zip(KINDS, values * 2))
     for queue, eta in mistaken.items():
         rig.declare(queue, KINDS[queue])
         rig.publish(queue, "later", eta)

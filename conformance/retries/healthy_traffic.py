@@ -81,7 +81,7 @@ def test_what_a_limit_removes_from_healthy_traffic_is_discarded(rig, arguments):
 def test_a_limit_dead_letters_a_message_that_has_failed(rig):
     queue = Protected(rig, {})
     rig.run("set_policy", "short", "^positions$", '{"message-ttl": 1}')
-    held: list[int] = []
+    held = []
     queue.channel.basic_qos(prefetch_count=1)
     queue.channel.basic_consume("positions", lambda _, method, *rest: held.append(method.delivery_tag))
     queue.publish("failed")

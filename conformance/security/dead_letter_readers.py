@@ -36,7 +36,8 @@ def depth(broker, queue):
 
 def on_call(broker, read, write="", configure=""):
     """Orders and payroll have three dead letters each."""
-    broker.start().api("retry-rules/%2F/all", {"pattern": "^(orders|payroll)$", "min": 1000, "dead_letter_queue": "failed"}, "PUT")
+    broker.start().api("retry-rules/%2F/all",
+                       {"pattern": "^(orders|payroll)$", "min": 1000, "dead_letter_queue": "failed"}, "PUT")
     for queue in "payroll", "orders":
         fail(broker, queue, 3)
     rights = {"configure": configure, "write": write, "read": read}
@@ -54,7 +55,8 @@ def test_lists_counts_and_exports_have_only_the_own_letters(broker, read):
     foreign = broker.api("messages?queue=payroll")["items"][0]["id"]
     for _ in range(2):   # The first count of causes labels the letters, and later searches go by the labels.
         for path in ("messages", "messages?state=any", "messages?stored_in=failed", "messages?in_queue=failed",
-                     "messages?format=jsonl", "messages?format=csv", "failures", "failures?stored_in=failed", "attention"):
+                     "messages?format=jsonl", "messages?format=csv", "failures", "failures?stored_in=failed",
+                     "attention"):
             text = anna.request("GET", "/api/" + path).text
             assert "payroll" not in text and "orders" in text, path
         assert anna.api("messages?limit=1")["matched"]["dead"] == anna.api("failures")["dead"] == 3
@@ -112,7 +114,8 @@ def test_the_whole_queue_needs_the_right_to_all_its_letters(broker):
         status, answer = anna.request(method, f"/api/{SHARED}{path}", body)
         assert status == 403 and "may not read" in answer["reason"] and "payroll" not in answer["reason"]
     assert broker.api("messages/%2F/drop", {"filter": {"queue": "payroll"}})["affected"] == 3
-    assert [anna.request(method, f"/api/{SHARED}{path}", body).status for method, path, body in requests] == [200, 204, 204]
+    statuses = [anna.request(method, f"/api/{SHARED}{path}", body).status for method, path, body in requests]
+    assert statuses == [200, 204, 204]
 
 
 @READS

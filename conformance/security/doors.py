@@ -62,10 +62,12 @@ def test_the_default_password_works_from_afar_only_while_the_settings_give_it(br
     broker.flags += [*BEHIND_PROXY, "--proxy-protocol-trusted-sources", "127.0.0.1"]
     for variables, working in (
             ({}, None), ({"RABBITMQ_DEFAULT_PASS": "guest"}, "guest"), ({"TARRYMQ_DEFAULT_PASSWORD": "guest"}, "guest"),
-            ({"TARRYMQ_DEFAULT_PASSWORD_FILE": broker.dir + "/password"}, "guest"), ({"RABBITMQ_DEFAULT_PASS": ""}, None),
+            ({"TARRYMQ_DEFAULT_PASSWORD_FILE": broker.dir + "/password"}, "guest"),
+            ({"RABBITMQ_DEFAULT_PASS": ""}, None),
             ({"TARRYMQ_CONFIG": ROOT + "/config/tarrymq.toml"}, None), ({"TARRYMQ_DEFAULT_PASSWORD": ""}, None),
             ({"TARRYMQ_DEFAULT_PASSWORD": "first"}, "first"), ({"TARRYMQ_DEFAULT_PASSWORD": "second"}, "first")):
-        with Broker(broker.dir, *broker.flags, environment={"TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY": "false", **variables}) as one:
+        with Broker(broker.dir, *broker.flags,
+                    environment={"TARRYMQ_DEFAULT_USER_LOOPBACK_ONLY": "false", **variables}) as one:
             for password in "guest", "", "first", "second":
                 answer = amqp_login_from_afar(one, password)
                 assert answer.startswith(b"\0\x0a\0\x1e") == (password == working), (variables, password)

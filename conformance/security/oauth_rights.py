@@ -51,12 +51,14 @@ def test_a_person_on_the_pages_gets_only_the_rights_of_roles(manual):
 
 
 @pytest.mark.parametrize("claims", [
-    {"azp": None}, {"azp": PAGES}, {"client_id": "cli"}, {"sub": PAGES, "client_id": PAGES}, {"sub": None, "client_id": PAGES},
+    {"azp": None}, {"azp": PAGES}, {"client_id": "cli"}, {"sub": PAGES, "client_id": PAGES},
+    {"sub": None, "client_id": PAGES},
     {"sub": "cli", "client_id": "cli", "auth_time": 1}, {"sub": "cli@clients", "azp": "other"},
     {"azp": "cli", "client_id": "cli", "preferred_username": "service-account-cli"}], ids=str)
 def test_the_scopes_in_a_persons_token_count_nowhere(manual, claims):
     assert not any(manual.scopes_of(scope=wish, **claims) for wish in WISHES)
-    token, count = manual.token(**claims), manual.log_count(hint := "refused.*oauth_service_subjects.*people need roles")
+    hint = "refused.*oauth_service_subjects.*people need roles"
+    token, count = manual.token(**claims), manual.log_count(hint)
     assert refusal(connect, manual, token).startswith("closed: 530") and manual.call(token, "whoami").status == 401
     manual.logged(hint, count + 2)
     client = connect(manual, manual.token(**claims, **with_role("mq-developers")))
@@ -88,15 +90,18 @@ def converted_claims(text):
 def test_no_person_gets_a_right_by_asking_unless_the_settings_name_scope(site):
     rabbitmq = "auth_backends.1 = oauth2\nauth_oauth2.issuer = https://p\nauth_oauth2.resource_server_id = tarrymq\n"
     lavinmq = "[main]\nauth_backends = oauth\n[oauth]\nissuer = https://p\naudience = tarrymq\n"
-    files = [rabbitmq + pages + claims for pages in ("", "management.oauth_enabled = true\nmanagement.oauth_client_id = p\n")
-             for claims in ("", *(f"auth_oauth2.additional_scopes_key = {one}" for one in ("roles", "scope", "scp scope")))]
+    files = [rabbitmq + pages + claims
+             for pages in ("", "management.oauth_enabled = true\nmanagement.oauth_client_id = p\n")
+             for claims in ("",
+                            *(f"auth_oauth2.additional_scopes_key = {one}" for one in ("roles", "scope", "scp scope")))]
     files += [lavinmq + more for more in ("", "client_id = p", "additional_scopes_keys = scope, groups")]
     people = [{"azp": None, name: client, **mark} for name in ("azp", "client_id", "cid", "appid")
               for client in (PAGES, "wiki") for mark in ({}, {"auth_time": 1})] + [{"azp": None}]
     wish = ["mq-operators", ADMINISTRATOR, scopes("read:*/*")]
     asked = {"scope": " ".join(wish), "scp": wish, "scopes": wish}
     site.start()
-    for claims, has_pages in itertools.product({"", "roles", "scp,scopes", *map(converted_claims, files)}, (False, True)):
+    for claims, has_pages in itertools.product({"", "roles", "scp,scopes", *map(converted_claims, files)},
+                                               (False, True)):
         pages = {"oauth_client_id": PAGES, "oauth_pages_url": site.pages} if has_pages else {}
         site.reload(oauth_additional_scopes_keys=claims, oauth_aliases=OPERATORS, **pages)
         assert [person for person in people if site.scopes_of(**asked, **person)] == [], claims

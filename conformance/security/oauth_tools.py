@@ -210,7 +210,8 @@ def test_without_an_issuer_the_log_names_it(provider, tmp_path):
         auth_oauth2.resource_server_id = tarrymq
         auth_oauth2.default_key = first
         auth_oauth2.signing_keys.first = {tmp_path}/key.pem""")
-    assert re.fullmatch("auth_oauth2.issuer: no token works until you set oauth_issuer.*\n.*only for services.*\n", remarks)
+    assert re.fullmatch("auth_oauth2.issuer: no token works until you set oauth_issuer.*\n.*only for services.*\n",
+                        remarks)
     with broker:
         assert broker.request("GET", "/api/whoami", headers=bearer(provider.token())).status == 401
         broker.logged(f"its issuer .*{provider.issuer}")

@@ -22,7 +22,8 @@ def open_to_others(top):
 
 def with_message(broker):
     broker.start(umask=0).api("queues/%2F/jobs", {"durable": True}, "PUT")
-    subprocess.run([CTL, "--port", str(broker.http), "publish", "jobs", "private", "--properties", '{"delivery_mode": 2}'],
+    subprocess.run([CTL, "--port", str(broker.http), "publish", "jobs", "private", "--properties",
+                    '{"delivery_mode": 2}'],
                    check=True)
     return broker
 
@@ -47,7 +48,8 @@ def test_a_start_closes_data_that_is_open(broker):
 
 def test_a_redirected_export_is_closed_to_others(broker, tmp_path):
     ctl = [CTL, "--port", str(with_message(broker).http)]
-    for command, word in (([*ctl, "export_messages", "--state", "any"], "private"), ([*ctl, "export_definitions", "-"], "hash"),
+    for command, word in (([*ctl, "export_messages", "--state", "any"], "private"),
+                          ([*ctl, "export_definitions", "-"], "hash"),
                           ([DUMP, broker.data, "--definitions"], "guest")):
         file = tmp_path / "export"
         with file.open("w") as output:

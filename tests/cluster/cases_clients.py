@@ -207,7 +207,7 @@ def a_committed_late_acknowledgement_holds_after_a_failover(cluster: Cluster) ->
     check(receive(wire, 1)[0].body == b"left", "the acknowledged job is back")
 
 
-def keep_the_publishes_of_departed_clients(cluster: Cluster, **settings: object) -> None:
+def keep_the_publishes_of_departed_clients(cluster: Cluster, **settings: Any) -> None:
     for node in cluster.prepare(size=2, cluster_follower_timeout_ms=LONG_TIMEOUT_MS, **settings):
         node.variables.update(disk_with_alarm(node))
     leader, follower = cluster.start()

@@ -229,7 +229,8 @@ def departed_transactions(broker: Broker) -> None:
 def departed_and_limits(broker: Broker) -> None:
     broker.environment = disk_with_alarm(broker)
     broker.start().api("queues/%2F/work", {"durable": True}, "PUT")
-    for limit in "vhost-limits/%2F/max-connections", "user-limits/guest/max-connections", "user-limits/guest/max-channels":
+    for limit in ("vhost-limits/%2F/max-connections", "user-limits/guest/max-connections",
+                  "user-limits/guest/max-channels"):
         broker.api(limit, {"value": 2}, "PUT")
     set_disk_alarm(broker, True)
     for round_ in 1, 2:

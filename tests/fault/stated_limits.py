@@ -2,8 +2,8 @@
 
     tools/test tests/fault/stated_limits.py [-k NAME]
 
-At its limit a request is accepted. One step past it, and far past it, it gets a refusal that names the limit. No request may cost more
-than BUDGET_S of the broker's CPU time, which does not depend on the machine's load.
+At its limit a request is accepted. One step past it, and far past it, it gets a refusal that names the limit. No
+request may cost more than BUDGET_S of the broker's CPU time, which does not depend on the machine's load.
 """
 import contextlib
 import dataclasses
@@ -75,7 +75,7 @@ def amqp(request: Callable[[Wire, int], object]) -> Door:
 
 
 def defined(section: str, path: str, fields: Callable[[int], Json], method: str = "PUT") -> dict[str, Door]:
-    """A definition comes in through its route or through an import. The fields that the path names are not in the body."""
+    """A definition comes in through its route or an import. The fields that the path names are not in the body."""
     def whole(size: int) -> Json:
         return {"vhost": "/", "name": fresh(), **fields(size)}
 
@@ -94,19 +94,23 @@ def queue(fields: Callable[[int], Json]) -> dict[str, Door]:
 
 def policy(fields: Callable[[int], Json], kind: str = "policies") -> dict[str, Door]:
     return defined(kind.replace("-", "_"), kind + "/%2F/{name}",
-                   lambda size: {"pattern": "^none$", "definition": {"max-length": 5}, "apply-to": "queues", **fields(size)})
+                   lambda size: {"pattern": "^none$", "definition": {"max-length": 5}, "apply-to": "queues",
+                                 **fields(size)})
 
 
 def rule(fields: Callable[[int], Json]) -> dict[str, Door]:
-    return defined("retry_rules", "retry-rules/%2F/{name}", lambda size: {"pattern": "^none$", "min": 1000, **fields(size)})
+    return defined("retry_rules", "retry-rules/%2F/{name}",
+                   lambda size: {"pattern": "^none$", "min": 1000, **fields(size)})
 
 
 def cron_job(fields: Callable[[int], Json]) -> dict[str, Door]:
-    return defined("schedules", "schedules/%2F/{name}", lambda size: {"cron": "0 0 29 2 *", "routing_key": "q", **fields(size)})
+    return defined("schedules", "schedules/%2F/{name}",
+                   lambda size: {"cron": "0 0 29 2 *", "routing_key": "q", **fields(size)})
 
 
 def arguments(make: Callable[[int], Json]) -> dict[str, Door]:
-    return {"AMQP": amqp(lambda wire, size: wire.declare(1, fresh(), make(size))), **queue(lambda size: {"arguments": make(size)})}
+    return {"AMQP": amqp(lambda wire, size: wire.declare(1, fresh(), make(size))),
+            **queue(lambda size: {"arguments": make(size)})}
 
 
 def setting(argument: str, key: str, value: Callable[[int], object], base: Json = RETRIES) -> dict[str, Door]:
@@ -188,12 +192,13 @@ def channels(broker: Broker, count: int) -> str | None:
 
 def read_stream(wire: Wire, size: int) -> None:
     wire.qos(1, 1)
-    wire.call(1, 60, 20, b"\0\0" + short("stream") + short("") + b"\0" + table({"x-stream-filter": "x" * size}), (60, 21))
+    wire.call(1, 60, 20, b"\0\0" + short("stream") + short("") + b"\0" + table({"x-stream-filter": "x" * size}),
+              (60, 21))
 
 
 def shovel(prefetch: int) -> Json:
-    return {"component": "shovel", "value": {"src-uri": "amqp://", "src-queue": "idle", "dest-uri": "amqp://", "dest-queue": "q",
-                                             "src-prefetch-count": prefetch}}
+    return {"component": "shovel", "value": {"src-uri": "amqp://", "src-queue": "idle", "dest-uri": "amqp://",
+                                             "dest-queue": "q", "src-prefetch-count": prefetch}}
 
 
 def ids(count: int) -> list[str]:
@@ -213,14 +218,18 @@ LIMITS = {
         **defined("bindings", "bindings/%2F/e/{source}/q/{destination}",
                   lambda size: {"source": "amq.direct", "destination": "q", "routing_key": name_of(size)}, "POST"),
         **cron_job(lambda size: {"routing_key": name_of(size)}),
-        "a publish": http("POST", "exchanges/%2F/amq.direct/publish", lambda size: message(routing_key=name_of(size)))}),
+        "a publish": http("POST", "exchanges/%2F/amq.direct/publish",
+                          lambda size: message(routing_key=name_of(size)))}),
     "a pattern": Limit(32_768, pattern_doors(name_of), far=100_000),
-    "the depth of a table": Limit(64, {"AMQP": amqp(lambda wire, depth: wire.declare(1, fresh(), nested(depth)))}, far=200),
-    "the depth of JSON": Limit(64, {"a route": http("PUT", "global-parameters/deep", lambda depth: {"value": nested(depth - 1)}),
+    "the depth of a table": Limit(64, {"AMQP": amqp(lambda wire, depth: wire.declare(1, fresh(), nested(depth)))},
+                                  far=200),
+    "the depth of JSON": Limit(64, {"a route": http("PUT", "global-parameters/deep",
+                                                    lambda depth: {"value": nested(depth - 1)}),
                                     "an import": http("POST", "definitions", lambda depth: {"global_parameters": [
                                         {"name": "deep", "value": nested(depth - 3)}]})}),
     "arguments over HTTP": Limit(131_072, queue(lambda size: {"arguments": {"a": "x" * (size - 11)}}), far=1_000_000),
-    "a list of delays": Limit(100, setting("x-delayed-retry-delays", "delays", lambda size: ",".join(["1s"] * size), {})),
+    "a list of delays": Limit(100,
+                              setting("x-delayed-retry-delays", "delays", lambda size: ",".join(["1s"] * size), {})),
     "the jitter": Limit(100, setting("x-delayed-retry-jitter", "jitter", int)),
     "the failures of a breaker": Limit(100, setting("x-breaker-failures", "breaker_failures", int)),
     "the count of a rate": Limit(1_000_000, setting("x-rate-limit", "rate", lambda size: f"{size}/s")),
@@ -230,7 +239,8 @@ LIMITS = {
     "the prefetch of a shovel": Limit(65_535, defined("parameters", "parameters/{component}/%2F/{name}", shovel)),
     "the filter of a stream": Limit(16_384, {"AMQP": amqp(read_stream)}, says="16 KiB", far=100_000),
     "the note of a pause": Limit(1024, {"HTTP": http("PUT", "queues/%2F/q/pause", lambda size: {"note": "x" * size})}),
-    "the days of a pause": Limit(49, {"HTTP": http("PUT", "queues/%2F/q/pause", lambda size: {"duration": f"{size}d"})}),
+    "the days of a pause": Limit(49,
+                                 {"HTTP": http("PUT", "queues/%2F/q/pause", lambda size: {"duration": f"{size}d"})}),
     "waiting messages that are added": Limit(1000, {"HTTP": http(
         "POST", "queues/%2F/q/delayed", lambda size: {"messages": [{"payload": "", "delay_ms": 3_600_000}] * size})}),
     "the ids of waiting messages": Limit(10_000, {"HTTP": http("POST", "queues/%2F/q/delayed/drop",
@@ -240,15 +250,19 @@ LIMITS = {
     "a page of a list": Limit(10_000, {"HTTP": http("GET", "queues?page=1&page_size={size}")}),
     "a page of messages": Limit(500, {"HTTP": http("GET", "messages?limit={size}")}),
     "a page of the audit record": Limit(500, {"HTTP": http("GET", "audit?limit={size}")}),
-    "a page of a stream": Limit(10_000, {"HTTP": http("POST", "queues/%2F/stream/stream", lambda size: {"count": size})}),
+    "a page of a stream": Limit(10_000,
+                                {"HTTP": http("POST", "queues/%2F/stream/stream", lambda size: {"count": size})}),
     "a list of groups": Limit(1000, {"HTTP": http("GET", "queues/%2F/grouped/groups?count={size}")}),
     "the preview of a cron job": Limit(100, {"HTTP": http("GET", "schedule-preview?cron=0+0+*+*+*&count={size}")}),
-    "the header of a request": Limit(32_768, {"HTTP": header_of, "HTTP in pieces": header_in_pieces}, says="431", far=60_000),
-    "the body of a request": Limit(MIB, {"HTTP": http("PUT", "queues/%2F/idle", lambda size: padded(size, {"durable": True}))},
+    "the header of a request": Limit(32_768, {"HTTP": header_of, "HTTP in pieces": header_in_pieces}, says="431",
+                                     far=60_000),
+    "the body of a request": Limit(MIB, {"HTTP": http("PUT", "queues/%2F/idle",
+                                                      lambda size: padded(size, {"durable": True}))},
                                    far=2 * MIB),
     "a body with definitions or messages": Limit(MEMORY_LIMIT_BYTES // 32, {
         "an import": http("POST", "definitions", lambda size: padded(size, {"queues": []})),
-        "a publish": http("POST", "exchanges/%2F/amq.direct/publish", lambda size: padded(size, message()))}, far=6 * MIB),
+        "a publish": http("POST", "exchanges/%2F/amq.direct/publish", lambda size: padded(size, message()))},
+                                                 far=6 * MIB),
     "frame_max": Limit(131_072, {"AMQP": amqp(frame_of)}, says="501", far=140_000),
     "channel_max": Limit(2047, {"AMQP": channels}),
     "max_message_bytes": Limit(128 * MIB, {"AMQP": amqp(announce)}),
@@ -309,14 +323,16 @@ def test_a_costly_pattern_is_cheap_or_refused(small: Broker, name: str) -> None:
     pattern = COSTLY_PATTERNS[name]
     small.api("definitions", {"queues": [{"vhost": "/", "name": "a" * size + "b"} for size in range(200, 250)]})
     text = quote(pattern).replace("%7B", "{{").replace("%7D", "}}").replace("%2C", ",").replace("%7C", "|")
-    doors = {**pattern_doors(lambda _: pattern), "a filter": http("GET", "queues?columns=name&use_regex=true&name=" + text)}
+    doors = {**pattern_doors(lambda _: pattern),
+             "a filter": http("GET", "queues?columns=name&use_regex=true&name=" + text)}
     for way in "a filter", "the route for policies", "an import of retry_rules", "the route for permissions":
         answer = within_budget(small, doors[way], 0, way)
         check(answer is None or "too large" in answer or "too long" in answer, f"{way}: {answer and answer[-200:]}")
 
 
 def test_many_large_patterns_do_not_fill_the_memory(small: Broker) -> None:
-    policies = [{"vhost": "/", "name": fresh(), "pattern": "^" + fresh() + "é" + "." * 20_000, "definition": {"max-length": 5}}
+    policies = [{"vhost": "/", "name": fresh(), "pattern": "^" + fresh() + "é" + "." * 20_000,
+                 "definition": {"max-length": 5}}
                 for _ in range(100)]
     answer = refusal(small, "POST", "definitions", {"policies": policies})
     check("memory_limit_bytes" in (answer or ""), answer)
