@@ -161,7 +161,7 @@ check('halted messages are found behind other waiting ones, and retried', STRICT
 });
 
 check('planned messages are no failures, and are sent only by name', { ...RETRIES, 'x-job-due-by': 'header:key' },
-  ['now', '2100-01-01T00:00:00Z', '2100-01-02T00:00:00Z'], async ({ page, show, fail, api }) => {
+  ['2000-01-01T00:00:00Z', '2100-01-01T00:00:00Z', '2100-01-02T00:00:00Z'], async ({ page, show, fail, api }) => {
     await fail();
     await show(`${HERE}?tab=planned`);
     await page.getByText('2 planned messages').waitFor();

@@ -61,10 +61,10 @@ def test_the_scopes_in_a_persons_token_count_nowhere(manual, claims):
     token, count = manual.token(**claims), manual.log_count(hint)
     assert refusal(connect, manual, token).startswith("closed: 530") and manual.call(token, "whoami").status == 401
     manual.logged(hint, count + 2)
-    client = connect(manual, manual.token(**claims, **with_role("mq-developers")))
-    renew(client, manual.token(**claims, **with_role("mq-developers")))
+    client = connect(manual, manual.token(**with_role("mq-developers") | claims))
+    renew(client, manual.token(**with_role("mq-developers") | claims))
     assert "oauth_service_subjects" in refusal(client.declare, 1, "q")
-    assert "oauth_service_subjects" in manual.call(manual.token(**claims, **with_role("mq-developers")), "users").text
+    assert "oauth_service_subjects" in manual.call(manual.token(**with_role("mq-developers") | claims), "users").text
 
 
 @pytest.mark.parametrize("claims", [
