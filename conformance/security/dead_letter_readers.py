@@ -144,3 +144,23 @@ def test_a_consumer_of_the_shared_queue_gets_all_letters(broker):
     with pika.BlockingConnection(pika.URLParameters(broker.url.replace("guest:guest", "anna:p"))) as connection:
         channel = connection.channel()
         assert {channel.basic_get("failed")[2] for _ in range(6)} == {b"job of orders", b"job of payroll"}
+
+
+def test_an_erase_needs_the_right_to_the_letters_in_the_trash(broker):
+    anna = on_call(broker, "^(orders|failed)$", configure="^failed$")
+    broker.api(SHARED + "/contents", method="DELETE")
+    assert anna.request("DELETE", f"/api/{SHARED}?erase=true").status == 403
+    assert len(broker.api("messages?state=discarded")["items"]) == 6
+
+
+@pytest.mark.parametrize("read", ["^orders$", ".*"])
+@pytest.mark.parametrize("change", [
+    ("users/anna", None, "DELETE"), ("permissions/%2F/anna", None, "DELETE"),
+    ("permissions/%2F/anna", {"configure": "", "write": "", "read": "^failed$"}, "PUT")], ids=["user", "all", "read"])
+def test_a_redrive_ends_with_the_rights_of_its_user(broker, read, change):
+    anna = on_call(broker, read)
+    number = anna.api(SHARED + "/redrive", {"rate": 0.001})["id"]
+    broker.api("permissions/%2F/anna", {"configure": ".*", "write": "", "read": read}, "PUT")
+    assert broker.api(f"redrives/{number}")["state"] == "running"
+    broker.api(*change)
+    assert ended(broker, number)["state"] == "cancelled" and depth(broker, "failed") >= 5

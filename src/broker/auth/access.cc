@@ -73,10 +73,10 @@ std::string why_refused(const Core& core, const std::string& user, const LoginOr
   if (!from.of_link && !takes_local_users(core)) return "auth_backends does not have local";
   if (may_come_from(core, user, from, is_unchosen))
     return found->second.password_hash.empty() ? "the user has no password" : "wrong password";
-  const std::string rule = is_loopback_user(core.options, user)
-                               ? "the user may log in only from this machine"
-                               : "the default password works only on this machine, so set "
-                                 "TARRYMQ_DEFAULT_PASSWORD (default_password)";
+  std::string rule = is_loopback_user(core.options, user)
+                         ? "the user may log in only from this machine"
+                         : "the default password works only on this machine, so set "
+                           "TARRYMQ_DEFAULT_PASSWORD (default_password)";
   if (from.loopback) {
     return rule + ", and the Host '" + printable(from.foreign_host, kNameBytesMax) +
            "' is not one of its names (http_allowed_hosts)";

@@ -310,7 +310,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     // To drop messages, the right to read them is enough, as for a purge. The same goes for
     // giving a queue its own messages back, as for a requeue.
     if (request.discard || from_trash)
-      return core_.redrives->start(step.queue, request,
+      return core_.redrives->start(login_, step.queue, request,
                                    once_in_force<RedriveStarted>(core_, started));
     retries_.start_redrive(login_, identity.vhost, identity.name, request, started);
   }

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/oauth/grant.h"
@@ -20,6 +21,25 @@ bool reads_every_queue(const Vhost& vhost, const Login& login) {
   }
   const Rights* rights = find_in(vhost.rights, login.user);
   return rights && (rights->info.read == ".*" || rights->info.read == "^.*$");
+}
+
+using Holders = std::vector<std::shared_ptr<QueueHandle>>;
+
+/// Searches the holders from the last one on, so a letter on its way to a trash is not missed.
+void refuse_if_found(Core& core, Holders holders, const std::shared_ptr<LetterReader>& reader,
+                     const PeerError& refusal, const Answer<void>& done) {
+  if (holders.empty()) return done({});
+  const auto holder = std::move(holders.back());
+  holders.pop_back();
+  SearchQuery query{.counts = false, .limit = 1};
+  query.filter.reader = reader;
+  query.filter.any_state = true;
+  holder->search(std::move(query), [=, &core](const SearchResult& found) {
+    const auto error = found.messages.empty() ? found.error : refusal;
+    core.shards[0]->post([=, &core] {
+      error ? done(*error) : refuse_if_found(core, holders, reader, refusal, done);
+    });
+  });
 }
 
 }  // namespace
@@ -86,7 +106,7 @@ std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login&
 }
 
 void check_all_letters(Core& core, const Login& login, const std::string& vhost,
-                       const std::string& queue, Answer<void> answer) {
+                       const std::string& queue, Answer<void> answer, bool with_trash) {
   const auto reader = letter_reader(core, login, vhost, queue);
   if (!reader) return answer({});
   const auto others = std::make_shared<LetterReader>();
@@ -96,20 +116,12 @@ void check_all_letters(Core& core, const Login& login, const std::string& vhost,
   const PeerError refusal = PeerError::access_refused(
       queue_named(queue, vhost) + " holds dead letters of a queue that user '" + login.user +
       "' may not read; list, retry or drop your own with a filter");
-  in_vhost(
-      core, login, vhost, std::move(answer),
-      [&core, queue, others, refusal](VhostFace& face, const Actor&, const Answer<void>& done) {
-        const auto handle = face.find_queue(queue);
-        if (!handle) return done({});
-        SearchQuery query{.counts = false, .limit = 1};
-        query.filter.reader = others;
-        handle->search(std::move(query), [&core, done, refusal](const SearchResult& found) {
-          Result<void, PeerError> allowed;
-          if (found.error) allowed = *found.error;
-          if (!found.messages.empty()) allowed = refusal;
-          core.shards[0]->post([done, allowed] { done(allowed); });
-        });
-      });
+  in_vhost(core, login, vhost, std::move(answer),
+           [=, &core](VhostFace& face, const Actor&, const Answer<void>& done) {
+             Holders holders = with_trash ? core.trashes->find(vhost, queue) : Holders();
+             if (auto handle = face.find_queue(queue)) holders.push_back(std::move(handle));
+             refuse_if_found(core, std::move(holders), others, refusal, done);
+           });
 }
 
 }  // namespace tarry

@@ -30,18 +30,22 @@ std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login&
                                                   const std::string& queue);
 
 /// Guards an operation that takes a queue's messages without a filter. It fails if the queue holds
-/// a dead letter that the user may not read. It answers at once or on the first shard.
+/// a dead letter that the user may not read, or with `with_trash` if its trash does. It answers at
+/// once or on the first shard.
 void check_all_letters(Core& core, const Login& login, const std::string& vhost,
-                       const std::string& queue, Answer<void> answer);
+                       const std::string& queue, Answer<void> answer, bool with_trash = false);
 
 /// Runs `work` if check_all_letters() passes, and otherwise gives its error to `answer`.
 template <class T, class Work>
 void with_all_letters(Core& core, const Login& login, const std::string& vhost,
-                      const std::string& queue, Answer<T> answer, Work work) {
-  check_all_letters(core, login, vhost, queue,
-                    [answer = std::move(answer), work](const Result<void, PeerError>& allowed) {
-                      allowed ? work() : answer(allowed.error());
-                    });
+                      const std::string& queue, Answer<T> answer, Work work,
+                      bool with_trash = false) {
+  check_all_letters(
+      core, login, vhost, queue,
+      [answer = std::move(answer), work](const Result<void, PeerError>& allowed) {
+        allowed ? work() : answer(allowed.error());
+      },
+      with_trash);
 }
 
 }  // namespace tarry

@@ -1,6 +1,7 @@
 #include "broker/auth/access.h"
 #include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
+#include "broker/moves/redrives.h"
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
@@ -157,6 +158,7 @@ class PermissionManager final : public PermissionOperations {
   void rights_changed(Vhost& vhost, const std::string& user, Answer<T>& answer) {
     core_.registry.rights_changed(vhost, user);
     links_.rights_changed();
+    core_.redrives->follow_rights(user);
     if (core_.connections.follow_rights(user, vhost.name))
       answer = once_in_force(core_, std::move(answer));
   }

@@ -294,10 +294,13 @@ class QueueManager final : public QueueOperations {
       return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                     no_queue(name, vhost));
     const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
-    with_all_letters(core_, login, vhost, name, answer, [=, this] {
-      in_vhost(core_, login, vhost, with_kept(how, answer), &VhostFace::delete_queue_as, name,
-               if_unused, if_empty, how);
-    });
+    with_all_letters(
+        core_, login, vhost, name, answer,
+        [=, this] {
+          in_vhost(core_, login, vhost, with_kept(how, answer), &VhostFace::delete_queue_as, name,
+                   if_unused, if_empty, how);
+        },
+        erase);
   }
 
   void purge(const Login& login, std::string vhost, std::string name,

@@ -294,11 +294,12 @@ class RetryManager final : public RetryOperations {
                    return answer(valid.error());
                  const auto source = redrive_source(core_, *found, request.filter);
                  if (!source) return answer(source.error());
-                 if (*source == *found) return core_.redrives->start(*source, request, answer);
+                 if (*source == *found)
+                   return core_.redrives->start(login, *source, request, answer);
                  // A purge may still be filling the trash.
-                 (*found)->await_trash([this, from = *source, request, answer](bool) {
-                   core_.shards[0]->post([this, from, request, answer] {
-                     core_.redrives->start(from, request, answer);
+                 (*found)->await_trash([this, login, from = *source, request, answer](bool) {
+                   core_.shards[0]->post([this, login, from, request, answer] {
+                     core_.redrives->start(login, from, request, answer);
                    });
                  });
                });

@@ -4,6 +4,7 @@
 #include "broker/management/link_rights.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/moves/redrives.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
@@ -99,6 +100,7 @@ class UserManager final : public UserOperations {
     }
     core_.commit(lock, std::move(batch));
     core_.connections.close_of_user(name, 320, "user '" + name + "' was deleted");
+    core_.redrives->follow_rights(name);
     core_.when_durable([done = once_in_force(core_, std::move(answer))] { done({}); });
   }
 

@@ -114,7 +114,7 @@ void Redrives::resume() {
 
 // -- Running
 
-void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
+void Redrives::start(const Login& login, std::shared_ptr<QueueHandle> queue, RedriveRequest request,
                      Answer<RedriveStarted> answer) {
   if (request.replay) {
     const uint64_t now_ms = core_.clock.system_now().floor_ms();
@@ -135,6 +135,7 @@ void Redrives::start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
   entry.info.started_ms = core_.clock.system_now().floor_ms();
   entry.queue = queue->id;
   entry.handle = queue;
+  if (!login.token && !login.unrestricted) entry.owner.emplace(core_, login, entry.info);
   uint64_t other_id = 0;
   {
     std::lock_guard lock(mutex_);
@@ -314,6 +315,23 @@ void Redrives::cancel(uint64_t id, Task then) {
   const auto handle = running ? it->second.handle.lock() : nullptr;
   lock.unlock();
   if (handle) handle->cancel_redrive(id);
+}
+
+void Redrives::follow_rights(const std::string& user) {
+  std::vector<std::pair<RedriveOwner, RedriveInfo>> owned;
+  {
+    const std::lock_guard lock(mutex_);
+    for (const auto& [queue, id] : running_) {
+      const Entry& entry = entries_.at(id);
+      if (entry.owner && entry.owner->user() == user) owned.emplace_back(*entry.owner, entry.info);
+    }
+  }
+  if (owned.empty()) return;
+  core_.shards[0]->post([this, owned = std::move(owned)] {
+    for (const auto& [owner, info] : owned) {
+      if (owner.has_lost_a_right(core_, info)) cancel(info.id, [] {});
+    }
+  });
 }
 
 }  // namespace tarry

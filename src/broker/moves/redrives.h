@@ -10,14 +10,13 @@
 #include <unordered_map>
 #include <vector>
 
+#include "broker/moves/redrive_owner.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
-
-struct Core;
 
 /// The redrives of the broker (retry-spec 38): each order is a definition, durable before anything
 /// moves, with its plan once the queue has made it, and with its result at the end. After a restart
@@ -32,13 +31,16 @@ class Redrives {
   /// At start, once all queues are back.
   void resume();
 
-  void start(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
+  void start(const Login& login, std::shared_ptr<QueueHandle> queue, RedriveRequest request,
              Answer<RedriveStarted> answer);
   std::vector<RedriveInfo> list() const;
   std::optional<RedriveInfo> find(uint64_t id) const;
   /// `then` runs once the redrive has ended and its end is stored. Call this on the first shard,
   /// like start(), so that the cancellation cannot overtake the order.
   void cancel(uint64_t id, Task then);
+  /// Soon cancels those that a local user has started with a right that is gone. The caller may
+  /// hold the registry's lock.
+  void follow_rights(const std::string& user);
 
  private:
   struct Entry {
@@ -46,6 +48,7 @@ class Redrives {
     QueueId queue;
     std::optional<RedrivePlan> plan;
     std::weak_ptr<QueueHandle> handle;
+    std::optional<RedriveOwner> owner{};  // It is not stored.
     std::shared_ptr<RedriveProgress> progress = std::make_shared<RedriveProgress>();
   };
 
