@@ -101,6 +101,7 @@ def test_j5_a_time_that_cannot_be_read_halts_its_job_and_needs_action(rig: Rig) 
     assert found.keys() == {*mistaken, "reminders"} and {one["level"] for one in found.values()} == {"action"}
     rig.publish("reminders", "mended", in_ms(HOUR_MS), message_id="mended")
     rig.expect("reminders", messages_halted=1, messages_planned=1)
+    assert rig.act("retry", {"queue": "reminders"}) == rig.act("retry", {"state": "any"}) == 0
     assert "forced" in shell(rig.broker, example("due-unreadable"))
     until(lambda: rig.channel.basic_get("reminders")[2] == b"forced", "the operator has sent the job")
 

@@ -87,7 +87,8 @@ def level_of_keys(api: Api) -> Any:
     ('{"order":1}', '{"a":"%s","order":1}' % ("x" * (17 << 20)), None),
     ('{"a":"%s","order":1}' % ("x" * LARGE), '{"order":"1"}', None),
     ("\x1f\x8b compressed", "<order>1</order>".ljust(LARGE), "action"),
-    ('{"order":{"$oid":"a"}}', '{"order":1.5}', "action")], ids=["late", "huge", "file", "no JSON", "other types"])
+    ('{"order":{"$oid":"a"}}', '{"order":1.5}', "action"), ('[{"order":17}]', '[{"order":17}]', "action")],
+    ids=["late", "huge", "file", "no JSON", "other types", "wrapped"])
 def test_f5_no_body_lets_a_message_overtake(api: Api, paid: str, shipped: str, level: Any) -> None:
     api.declare("q", {"x-group-by": "json:order", "x-group-order": "keep"})
     with channel_of(api) as channel:

@@ -174,6 +174,9 @@ std::string why_no_match(const FailureOrder& order, uint64_t unreadable) {
     text += " The queue is the one in which a message failed, by its whole name.";
   if (filter.message_id && !filter.names(MessageState::planned))
     text += " A job that waits for its due time needs the state planned.";
+  if (order.act == WaitingAct::redeliver && !filter.halted && filter.ids.empty() &&
+      (filter.message_id || filter.error))
+    text += " A job whose due time cannot be read needs the filter halted.";
   if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
     text += " What a user has purged, deleted or let expire needs the state discarded.";
   if (filter.names(MessageState::discarded) && order.act == WaitingAct::redeliver &&

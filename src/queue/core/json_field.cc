@@ -78,10 +78,11 @@ void JsonField::read_on_path(char c) {
     if (is_at_field()) return finish(true);
     at_name_ = in_object_ = c == '{';
     values_before_ = in_object_ ? kNever : whole_number<size_t>(path_[entered_]).value_or(kNever);
+    if (!in_object_ && values_before_ == kNever) return finish(true);
     ++entered_;
     return;
   }
-  if (!at_name_ && !is_at_field()) return finish(false);
+  if (!at_name_ && !is_at_field()) return finish(c != 'n');  // Only null has no fields.
   token_ = c == '"' ? Token::string : Token::word;
   keeps_ = true;
   kept_.assign(token_ == Token::word ? 1 : 0, c);

@@ -23,7 +23,7 @@ class JsonField {
 
   /// Returns "" if the field is missing, null, empty or unreadable.
   const std::string& text() const { return text_; }
-  /// Returns true if the body is not JSON or is cut, or if the field has another type.
+  /// Returns true if the body is not JSON or is cut, or if the path meets another type.
   bool is_unreadable() const { return unreadable_; }
 
  private:

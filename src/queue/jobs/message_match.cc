@@ -156,6 +156,11 @@ bool has_entry_conditions(const MessageFilter& filter) {
          filter.due_after_ms;
 }
 
+bool is_spared_by_retry(const MessageFilter* filter, const DueEntry& entry) {
+  return is_halted(entry) && entry.counter == 0 &&
+         !(filter && (filter->halted.value_or(false) || !filter->ids.empty()));
+}
+
 bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane,
                 const Position& position) {
   return filter.ids.empty() ||

@@ -12,6 +12,10 @@ namespace tarry {
 /// Checks the conditions on the counter and the times of a waiting message.
 bool entry_matches(const MessageFilter& filter, const DueEntry& entry);
 bool has_entry_conditions(const MessageFilter& filter);
+/// Returns true if a retry leaves the entry, because the filter does not name it. That holds for a
+/// job that was halted for its due time, and so has never failed (job-spec 7). The filter may be
+/// null.
+bool is_spared_by_retry(const MessageFilter* filter, const DueEntry& entry);
 bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane, const Position& position);
 /// Checks all conditions other than the id, and for a waiting message those of entry_matches().
 bool facts_match(const MessageFilter& filter, const QueueContext& queue, MessageFacts& facts);

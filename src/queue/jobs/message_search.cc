@@ -60,8 +60,10 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
         if (sieve_->has_moved()) note_progress();
         return false;
       }
-      counts_entries_ =
-          query_.counts && (query_.counts_last_attempts || has_entry_conditions(query_.filter));
+      const bool may_spare =
+          query_.act == WaitingAct::redeliver && queue_.figures()[Figure::halted] > 0;
+      counts_entries_ = query_.counts && (query_.counts_last_attempts || may_spare ||
+                                          has_entry_conditions(query_.filter));
       if (query_.counts && !counts_entries_) {
         result_.counts.planned = sieve_ ? sieve_->planned() : 0;
         result_.counts.waiting =
@@ -220,6 +222,8 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     if (found.sequence > last_sequence_ || (sieve_ && !sieve_->take(entry)) ||
         parts_.waiting.is_stale(entry) || !entry_matches(query_.filter, entry) ||
         (query_.after && !(*query_.after < key)))
+      return Fetch::none;
+    if (query_.act == WaitingAct::redeliver && is_spared_by_retry(&query_.filter, entry))
       return Fetch::none;
     if (!sieve_ && (entry.planned || !matcher_.entry_decides())) {
       Lane& lane = lanes_.at(entry.lane);

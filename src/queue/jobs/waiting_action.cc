@@ -207,6 +207,9 @@ bool WaitingAction::wanted(const DueFound& found) const {
   if (entry.planned && !order_.purges &&
       !(sieve_ && order_.filter && order_.filter->names(MessageState::planned)))
     return false;
+  if (order_.act == WaitingAct::redeliver &&
+      is_spared_by_retry(order_.filter ? &*order_.filter : nullptr, entry))
+    return false;
   return (!sieve_ || sieve_->has(entry)) &&
          (!order_.filter || entry_matches(*order_.filter, entry));
 }

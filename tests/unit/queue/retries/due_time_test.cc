@@ -92,7 +92,10 @@ TEST_F(PlannedJobs, J5_AnUnreadableTimeHaltsTheJobUntilAnOperatorSendsIt) {
   advance(1000 * kHourMs);
   EXPECT_EQ(drain(), "");
   EXPECT_EQ(figure(Figure::halted), 2U);
-  act({.act = WaitingAct::redeliver});
+  EXPECT_EQ(act({.act = WaitingAct::redeliver}), 0U);
+  WaitingOrder order{WaitingAct::redeliver};
+  order.filter.emplace().halted = true;
+  act(order);
   crash();
   wait_until([&] { return figure(Figure::ready) == 2; });
   EXPECT_EQ(drain(), "a/0 b/0");
