@@ -11,6 +11,7 @@ import pytest
 from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, contains
 from examples import shell
 from harness import CTL, Broker, cases, check, free_port, quote, until
+from harness.trash import drop
 from move_site import ALL, HOUR_MS, PASSWORD, Site, disguised, policy, publish, run_case
 
 pytestmark = pytest.mark.clients
@@ -442,6 +443,12 @@ def it_is_not_done_while_something_unnamed_is_left(s: Site) -> None:
     check((s.length("work"), s.length("wait")) == (1, 0) and s.api("GET", "parameters") == [], "the result")
 
 
+def it_is_not_done_while_failed_jobs_are_in_the_old_trash(s: Site) -> None:
+    drop(s.old, "failing", range(3))
+    contains(s.move(status=REFUSED)[1], "its trash has 3 dropped messages (--leave 'queue:failing')")
+    s.move("--leave", "queue:failing")
+
+
 def its_own_look_at_a_message_is_no_reader(s: Site) -> None:
     s.queue("wait", dead_letter_exchange="amq.fanout")
     publish(s.old, "wait", expiration=str(HOUR_MS))
@@ -498,6 +505,7 @@ def mistakes_change_nothing(s: Site) -> None:
     it_reads_a_policys_pattern_as_the_broker_does, no_kind_of_policy_takes_messages_that_are_here,
     what_the_export_leaves_out_comes_from_the_lists, it_reads_each_list_to_its_end,
     it_stops_at_once_for_a_way_that_is_missing_here, it_is_not_done_while_something_unnamed_is_left,
+    it_is_not_done_while_failed_jobs_are_in_the_old_trash,
     its_own_look_at_a_message_is_no_reader,
 ])
 def test(case, broker):

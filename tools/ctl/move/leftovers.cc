@@ -121,6 +121,19 @@ std::vector<Leftover> Leftovers::of_messages(const Survey& there, const Json& ov
   return left;
 }
 
+std::vector<Leftover> Leftovers::of_trash(const Json& failures) const {
+  std::map<QueuePlace, uint64_t> dropped;
+  for (const Json& cause : at_path(failures, "causes"))
+    dropped[{text_at(cause, "vhost"), text_at(cause, "queue")}] += number_at(cause, "dropped");
+  std::vector<Leftover> left;
+  for (const auto& [place, count] : dropped) {
+    if (count == 0 || options_.leaves("queue", place.second)) continue;
+    left.push_back({queue_label(place) + ": its trash has " + counted(count, "dropped message"),
+                    "queue:" + place.second});
+  }
+  return left;
+}
+
 std::string check_leftover_name(const std::string& text) {
   const std::string kind = text.substr(0, text.find(':'));
   const bool is_known = kind == "queue" || kind == "exchange" || kind == "policy" ||

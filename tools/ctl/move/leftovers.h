@@ -25,6 +25,8 @@ class Leftovers {
   /// Returns the queues and exchanges whose messages no shovel moves. `overview` is the old
   /// broker's.
   std::vector<Leftover> of_messages(const Survey& there, const Json& overview) const;
+  /// Returns the queues that have dropped messages in their trash, by an old TarryMQ's `failures`.
+  std::vector<Leftover> of_trash(const Json& failures) const;
 
  private:
   const MoveOptions& options_;

@@ -238,6 +238,10 @@ class Move {
     if (start - busy_at_ < settle_) return false;
     left_ = leftovers_.of_definitions(definitions_, here_.get(path("definitions")), vhosts_, true);
     std::ranges::move(leftovers_.of_messages(survey_, overview_), std::back_inserter(left_));
+    if (at_path(overview_, "product_name") == "TarryMQ") {
+      std::ranges::move(leftovers_.of_trash(there_.get(path_in(vhosts_, "failures"))),
+                        std::back_inserter(left_));
+    }
     if (left_.empty() && !options_.keep_links) remove_links(here_, vhosts_);
     return true;
   }
