@@ -522,17 +522,25 @@ void Daemon::take_last_input() {
   const auto can_store = [this] {
     return !store_->refuses_appends() && (!lead_ || lead_->control->status().confirming);
   };
-  if (!listener_ || !can_store()) return;
+  const auto give_up = [](size_t connections) {
+    if (connections == 0) return;
+    log_for("main")->warn("{} connections are closed with input that could not be handled",
+                          connections);
+  };
+  if (!listener_) return;
+  if (!can_store()) {
+    const auto is_blocked = [](const auto& one) { return one->state == ConnectionState::blocked; };
+    return give_up(
+        static_cast<size_t>(std::ranges::count_if(broker_->connections().all(), is_blocked)));
+  }
   const auto progress = listener_->catch_up();
   SteadyTime read_at = clock_->steady_now();
   const SteadyTime deadline = read_at.plus_ms(static_cast<int64_t>(settings_.shutdown_timeout_ms));
   for (uint64_t reads = 0; !progress->done.try_acquire_for(std::chrono::milliseconds(50));) {
     const SteadyTime now = clock_->steady_now();
     if (const uint64_t count = progress->reads; std::exchange(reads, count) != count) read_at = now;
-    if (now >= std::min(deadline, read_at.plus_ms(kStallMs)) || !can_store()) {
-      return log_for("main")->warn("{} connections are closed with input that could not be handled",
-                                   progress->left.load());
-    }
+    if (now >= std::min(deadline, read_at.plus_ms(kStallMs)) || !can_store())
+      return give_up(progress->left);
   }
 }
 

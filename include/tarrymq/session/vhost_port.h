@@ -50,8 +50,8 @@ struct LoginOrigin {
 /// client has sent, so it tells nothing of the users.
 inline std::string_view refusal_hint(std::string_view password, const LoginOrigin& from) {
   if (from.loopback || password != "guest") return {};
-  return " The default password works only on the broker's machine; TARRYMQ_DEFAULT_PASSWORD sets "
-         "another.";
+  return " The default password works only on the broker's machine. In a container, "
+         "TARRYMQ_DEFAULT_PASSWORD sets another.";
 }
 
 /// Who declares: for exclusive queues and messages.
