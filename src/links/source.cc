@@ -309,12 +309,17 @@ void Source::on_delivery(MessagePtr message) {
     return definition_.calls_url() ? retry(*message, "not sent: " + why, {})
                                    : leave(*message, why, why);
   }
-  gate_.try_pass() ? hand_over(std::move(message)) : gate_.wait(std::move(message));
+  if (gate_.try_pass()) return hand_over(std::move(message));
+  gate_.wait(std::move(message));
 }
 
 void Source::hand_over(MessagePtr message) {
   if (acks_at_once_) acks_.push_back(message->tag);
-  demand_.try_pass() ? target_->take(std::move(message)) : demand_.wait(std::move(message));
+  if (demand_.try_pass()) {
+    target_->take(std::move(message));
+  } else {
+    demand_.wait(std::move(message));
+  }
   if (run_.target_readers) flush();  // The window may have to grow.
 }
 

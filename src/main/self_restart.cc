@@ -93,7 +93,7 @@ std::string SelfRestart::execute(const cluster::RestartNote& note) const {
   environment.push_back(nullptr);
   std::vector<std::string> words = arguments_;
   std::vector<char*> argv(words.size() + 1);
-  std::ranges::transform(words, argv.begin(), [](std::string& word) { return word.data(); });
+  for (size_t i = 0; i < words.size(); ++i) argv[i] = words[i].data();
   ::execve("/proc/self/exe", argv.data(), environment.data());
   ::execvpe(argv[0], argv.data(), environment.data());  // for a system without /proc
   return "cannot start the program anew: " + std::generic_category().message(errno);
