@@ -5,9 +5,10 @@ import threading
 
 from cluster_rig import Cluster
 from harness import check, parameter
+from harness.backlog import send
 from harness.client import connect
-from harness.trash import TrashBook, await_trash, bring_back, drop, stored
-from harness.wire import Gone
+from harness.trash import TrashBook, await_trash, bring_back, drop, figures, stored
+from harness.wire import Gone, short
 
 FORMAT_WITHOUT_TRASH = 9
 
@@ -52,3 +53,37 @@ def the_trash_waits_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
     cluster.wait_for_status(lambda status: status["format"] > FORMAT_WITHOUT_TRASH, "the format has risen")
     drop(leader, "q", [2])
     await_trash(leader, "q", 1, 1)
+
+
+def a_deletion_that_a_failover_interrupts_is_shown_and_can_be_undone(cluster: Cluster) -> None:
+    """The kill usually comes while the trash is filling. On a fast machine the deletion may be complete."""
+    count, leader = 50_000, cluster.form()[0]
+    wire = connect(leader)
+    wire.declare(1, "q", {"x-delayed-retry-min": 1000})
+    send(leader, "q", range(count))
+    wire.method(1, 50, 40, b"\0\0" + short("q") + b"\0")
+    wire.flush()
+    # A letter leaves its queue only when the followers have the note of the deletion.
+    cluster.wait_for(lambda: leader.request("GET", "/api/queues/%2F/q").body.get("discarded_messages", 1) > 0,
+                     "the trash begins to fill")
+    leader.kill()
+    leader = cluster.start()[0]
+    if leader.request("GET", "/api/queues/%2F/q").status == 200:
+        print("the deletion was interrupted")
+        cluster.wait_for(lambda: "deletion" in [item["kind"] for item in leader.api("attention")["items"]],
+                         "the overview reports the deletion")
+    cluster.ctl_ok(leader, "retry_messages", "--queue", "q", "--state", "discarded", "--reason", "deleted", "--wait")
+    check(figures(leader, "q")["messages"] == count, figures(leader, "q"))
+
+
+def a_confirmed_duplicate_is_in_the_trash_after_a_failover(cluster: Cluster) -> None:
+    leader = cluster.form()[0]
+    connect(leader).declare(1, "q", {"x-job-id-by": "message-id", "x-job-keep": "first"})
+    for number in "1", "2":
+        leader.api("exchanges/%2F/amq.default/publish",
+                   {"routing_key": "q", "payload": number, "payload_encoding": "string",
+                    "properties": {"message_id": "job"}})
+    leader.kill()
+    leader = cluster.start()[0]
+    check((stored(leader, "q", "ready"), stored(leader, "q", "discarded")) == ([1], [2]), "a message is missing")
+    cluster.compare_stores()
