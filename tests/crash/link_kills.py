@@ -65,6 +65,8 @@ class Ledger:
                     client.ack(1, event.tag)
 
 
+# A kill also undoes the acknowledgements that are not written yet, and a busy machine has more of those.
+@pytest.mark.alone
 @pytest.mark.parametrize("kind", ["push", "pull", "on-demand", "federation", "webhook"])
 def test_no_kill_loses_a_confirmed_message(own, web, kind):
     seed, kills = parameter("seed", random.randrange(1 << 24)), parameter("kills", 4)
