@@ -164,3 +164,11 @@ def test_a_redrive_ends_with_the_rights_of_its_user(broker, read, change):
     assert broker.api(f"redrives/{number}")["state"] == "running"
     broker.api(*change)
     assert ended(broker, number)["state"] == "cancelled" and depth(broker, "failed") >= 5
+
+
+def test_an_erase_needs_the_right_to_the_letters_that_a_consumer_holds(broker):
+    anna = on_call(broker, "^(orders|failed)$", configure="^failed$")
+    with pika.BlockingConnection(pika.URLParameters(broker.url)) as connection:
+        channel = connection.channel()
+        assert [channel.basic_get("failed")[2] for _ in range(3)] == [b"job of payroll"] * 3
+        assert anna.request("DELETE", f"/api/{SHARED}?erase=true").status == 403
