@@ -128,7 +128,7 @@ std::string value_in_words(const FieldValue* value) {
   return "the value '" + value->to_text() + "' of type '" + std::string(value->type_name()) + "'";
 }
 
-void saturate_amounts(FieldTable& table, const FieldTable* as_in) {
+bool saturate_amounts(FieldTable& table) {
   constexpr std::string_view kAmounts[] = {"message-ttl",
                                            "expires",
                                            "max-length",
@@ -143,13 +143,15 @@ void saturate_amounts(FieldTable& table, const FieldTable* as_in) {
                                            "delayed-retry-max-age",
                                            "cache-ttl",
                                            "delay"};
+  bool has_changed = false;
   for (auto& [name, value] : table.entries) {
     if (value.type != 'L' || *value.integer() >= 0) continue;
     // A policy has these names without the prefix.
     if (std::ranges::count(kAmounts, name.starts_with("x-") ? name.substr(2) : name) == 0) continue;
-    const FieldValue* other = as_in ? as_in->find(name) : nullptr;
-    if (!as_in || (other && other->integer() == INT64_MAX)) value = FieldValue::int64(INT64_MAX);
+    value = FieldValue::int64(INT64_MAX);
+    has_changed = true;
   }
+  return has_changed;
 }
 
 std::string_view FieldValue::type_name() const {

@@ -57,7 +57,6 @@ class BrokerImpl final : public Broker {
     // Whatever follows from the mark has been handed to the definitions or the logs by now.
     if (is_copy(core_.store)) flush([this] { clear_copy_mark(core_.store); });
     core_.redrives->resume();
-    if (core_.options.cluster_format) core_.shards[0]->post([this] { core_.held_back.watch(); });
     core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });
     if (core_.store.disk_alarm()) disk_alarm(true, core_.store.disk_alarm_reason());
@@ -145,7 +144,6 @@ void BrokerImpl::close_connections() {
 /// The first pass lets the settlements of the closed connections reach the queues of other shards.
 void BrokerImpl::flush(std::function<void()> done) {
   core_.audit->flush();  // The passes do not end in a cluster that cannot confirm.
-  if (core_.options.cluster_format) core_.shards[0]->post([this] { core_.held_back.catch_up(); });
   flush_shards([this, done = std::move(done)] { flush_shards(done); });
 }
 

@@ -19,7 +19,6 @@
 #include "broker/registry/registry.h"
 #include "broker/registry/sliced_work.h"
 #include "broker/stored/failed_job_pages.h"
-#include "broker/stored/held_back.h"
 #include "broker/stored/stored_ttls.h"
 #include "broker/stored/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
@@ -88,7 +87,6 @@ struct Core {
   const std::unique_ptr<Redrives> redrives;
   const std::unique_ptr<Trashes> trashes;
   SlicedWork sliced{*this};
-  HeldBack held_back{*this};
   const std::unique_ptr<RuleSweeps> rule_sweeps;
   Signal signal;  // a connection closed, the last write came back
   ConnectionList connections;
@@ -103,6 +101,14 @@ struct Core {
 
   std::atomic<uint64_t> connections_opened{0}, connections_closed{0}, queues_created{0},
       queues_redeclared{0}, queues_deleted{0};
+
+  /// The gate for all that needs a later format than the oldest that a cluster may use. It is shut
+  /// until finish-upgrade has run. Any thread may call it.
+  bool may_use_format(uint32_t format) const {
+    if (options.cluster_format && known_format < format) known_format = options.cluster_format();
+    return !options.cluster_format || known_format >= format;
+  }
+  mutable std::atomic<uint32_t> known_format{0};  // Asking the cluster takes a lock.
 
   /// The desk of the calling shard; null on any other thread.
   ShardDesk* desk() const;

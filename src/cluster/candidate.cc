@@ -213,6 +213,8 @@ void Candidate::claim_lead(ClusterState state) {
     if (const auto old = view.state->in_sync.find(state.leader); old != view.state->in_sync.end())
       predecessor_ = {old->first, old->second, can_spare_leader()};
   }
+  // No leader has served since this node started, so all nodes were stopped for the upgrade.
+  state.format = std::max(state.format, context_.options.format_min);
   state.leader = context_.options.node;
   state.address = context_.options.address;
   const LeaderRecord leader{state.leader, context_.instance, state.address, state.version.epoch};

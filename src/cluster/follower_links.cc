@@ -31,9 +31,7 @@ void FollowerLinks::add(std::shared_ptr<FeedLink> link, const ControlMessage& he
   }
   peers_.push_back({std::move(link), hello.node, hello.token, hello.instance,
                     member_id(hello.node, hello.token), AddressCheck(context_, hello)});
-  Peer& peer = peers_.back();
-  peer.reports_data_epoch = hello.protocol_max >= kLinkProtocolWithDataEpoch;
-  peer.has_recorded_data = !peer.reports_data_epoch || hello.data_epoch == epoch_;
+  peers_.back().has_recorded_data = hello.data_epoch == epoch_;
 }
 
 /// A node has one feed at a time. A second process with the same name waits until the first one's
@@ -90,7 +88,7 @@ void FollowerLinks::read(Peer& peer) {
 
 void FollowerLinks::take_pong(Peer& peer, const PeerLink::Arrival& pong) {
   const ControlMessage& message = pong.message;
-  if (peer.reports_data_epoch) peer.has_recorded_data = message.data_epoch == epoch_;
+  peer.has_recorded_data = message.data_epoch == epoch_;
   peer.lacks_etcd = message.lacks_etcd;
   const int64_t asked_ms = std::min(message.stamp_ms, peer.pinged_ms);
   if (message.stamp_ms == 0 || asked_ms <= histories_[peer.id].answered_ms) return;

@@ -36,8 +36,7 @@ class FollowerLinks {
     std::string node, token, instance, id;
     AddressCheck address;
     bool served = false, leaving = false, released = false;
-    bool reports_data_epoch = false;
-    bool has_recorded_data = false;  // of this epoch; it is assumed of a program that does not say
+    bool has_recorded_data = false;  // of this epoch
     bool lacks_etcd = false;
     std::optional<int64_t> clock_ahead_ms = {};  // as in ClusterMember
     int64_t pinged_ms = kLongAgo;

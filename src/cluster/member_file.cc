@@ -130,8 +130,7 @@ std::string check_cluster_format(const NodeOptions& options, uint32_t format) {
       options.cluster, format, options.version, options.format_min, options.format_max,
       format > options.format_max
           ? "upgrade this node"
-          : "upgrade the cluster through an earlier version and run tarrymqctl cluster "
-            "finish-upgrade first");
+          : "stop all nodes before you start the first one with this version");
 }
 
 std::string MemberFile::open() {

@@ -204,7 +204,9 @@ bool RunningNode::holds_name() const {
 /// election therefore never gets here with it.
 bool RunningNode::accept_state(const ClusterState& state) {
   const NodeOptions& options = context_.options;
-  if (const std::string line = check_cluster_format(options, state.format); !line.empty()) {
+  // The next leader raises a format that is too old (Candidate::claim_lead).
+  const bool may_rise = state.format < options.format_min && !session_.view().leader;
+  if (const auto line = check_cluster_format(options, state.format); !line.empty() && !may_rise) {
     context_.fail(line);
     return false;
   }

@@ -44,7 +44,7 @@ void Reach::collect(const std::string& node, Question& question) {
 }
 
 void AddressCheck::step() {
-  if (stopped_ || address_.empty()) return;
+  if (stopped_) return;
   if (!probe_) {
     if (context_.now_ms() >= next_probe_ms_) probe_ = probe(context_, address_);
   } else if (const auto answer = probe_->take()) {

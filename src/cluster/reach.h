@@ -39,7 +39,7 @@ class Reach {
 /// dials, so a wrong address would otherwise go unnoticed until the node is elected.
 class AddressCheck {
  public:
-  /// `hello` is the follower's greeting. Older programs name no address and are not checked.
+  /// `hello` is the follower's greeting.
   AddressCheck(NodeContext& context, const ControlMessage& hello)
       : context_(context), node_(hello.node), instance_(hello.instance), address_(hello.address) {}
 

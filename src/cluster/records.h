@@ -49,7 +49,7 @@ struct ClusterState {
   std::string cluster_id;
   StateVersion version;
   /// The last version of each recent epoch, as "SERIAL/INSTANCE". Only the epochs that lead up to
-  /// the present one without a gap count, because older programs do not add theirs.
+  /// the present one without a gap count.
   std::map<std::string, std::string> past_epochs;
   std::string leader, address;  // of the epoch's winner; "" after a recovery
   InSyncTokens in_sync;
@@ -100,7 +100,7 @@ struct NodeRecord {
   bool standalone_data = false;  // It brings the data of a broker that ran alone.
   bool disk_alarm = false;       // as in Replica::Status
   /// A node that waits says how far its data goes, unless it is still `opening` it. Damaged data
-  /// and older programs have no stamp.
+  /// has no stamp.
   Stamp stamp;
   bool opening = false;
   bool lacks_witness = false;  // It is in sync, but may not lead without another node's word.
@@ -112,8 +112,7 @@ struct NodeRecord {
 
 /// The content of the member file.
 struct MemberRecord {
-  /// These three describe the newest state that this node has read. Older programs record only its
-  /// version.
+  /// These three describe the newest state that this node has read.
   StateVersion seen;
   InSyncTokens seen_in_sync;
   uint32_t seen_format = 0;
@@ -128,9 +127,7 @@ struct MemberRecord {
 };
 
 /// The versions of the messages below that this program speaks.
-inline constexpr uint32_t kLinkProtocolMin = 1, kLinkProtocolMax = 2;
-/// From this version on, `hello` and `pong` carry the `data_epoch` that is in the member file.
-inline constexpr uint32_t kLinkProtocolWithDataEpoch = 2;
+inline constexpr uint32_t kLinkProtocolMin = 2, kLinkProtocolMax = 2;
 
 struct ControlMessage {
   enum class Type : uint8_t {

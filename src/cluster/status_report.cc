@@ -52,8 +52,7 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
           node->instance != state->version.instance)
         member.role = NodeRole::waiting;
       member.address = node->address;
-      // "VERSION+COMMIT" is one text, so that a node of an older version shows both too.
-      const size_t plus = node->version.find('+');
+      const size_t plus = node->version.find('+');  // "VERSION+COMMIT"
       member.version = node->version.substr(0, plus);
       if (plus != std::string::npos) member.commit = node->version.substr(plus + 1);
       member.format_min = node->format_min;

@@ -98,9 +98,10 @@ CommandLine read_command_line(int argc, const char* const* argv) {
   leave->excludes(aside)->disable_flag_override();
   aside->disable_flag_override();
   const CLI::Option* going_back =
-      app.add_option("--check-going-back", result.older_version,
-                     "Name all in the data directory that keeps an older version such as 0.17 from "
-                     "using it, and exit, with 1 if there is anything. The broker may be running")
+      app.add_option(
+             "--check-going-back", result.older_version,
+             "Say whether an older version such as 0.21 can use the data directory, and exit, "
+             "with 1 if it cannot. The broker may be running")
           ->type_name("VERSION")
           ->excludes(leave, aside);
   app.add_flag("--accept-journal-loss", result.accept_journal_loss,

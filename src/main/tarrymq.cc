@@ -168,10 +168,12 @@ int check_going_back(const CommandLine& command_line) {
   const auto format = cluster::format_of_cluster(posix_file_system(), settings->data_dir);
   if (!format) return fail(kExitRefused, format.error());
   const std::string& version = command_line.older_version;
-  const auto obstacles = obstacles_to_going_back(version, *data, *format);
-  if (!obstacles) return fail(kExitRefused, obstacles.error());
-  for (const std::string& line : *obstacles) std::printf("%s\n", line.c_str());
-  if (!obstacles->empty()) return kExitFailed;
+  const auto obstacle = obstacle_to_going_back(version, *data, *format);
+  if (!obstacle) return fail(kExitRefused, obstacle.error());
+  if (!obstacle->empty()) {
+    std::printf("%s\n", obstacle->c_str());
+    return kExitFailed;
+  }
   std::printf("Nothing in %s stands in the way of going back to %s.\n", settings->data_dir.c_str(),
               version.c_str());
   return kExitWell;

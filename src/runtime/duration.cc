@@ -186,7 +186,7 @@ std::string instant_text(int64_t ms) {
 std::optional<Rate> parse_rate(std::string_view text) {
   constexpr std::string_view kBurst = " burst ";
   constexpr double kCountMax = 1'000'000;
-  if (text.size() > 64) return {};  // Older releases read no more.
+  if (text.size() > 64) return {};
   const auto share = share_of(take_until(text, text.find(kBurst)));
   const double burst = text.empty() ? 1 : decimal_of(text.substr(kBurst.size())).value_or(0);
   if (!share || share->count > kCountMax) return {};

@@ -14,7 +14,6 @@ namespace value_range {
 
 using Type = ValueRange::Type;
 
-constexpr std::string_view kDigits = "0123456789";
 constexpr size_t kDelaysMax = 100;
 constexpr DurationRule kDelayRule{.bare_unit_ms = 1};
 
@@ -38,35 +37,6 @@ std::optional<int64_t> number_in(std::string_view text, Type type) {
   if (const auto number = integer_in(text); number || type != Type::duration) return number;
   const auto ms = parse_duration_ms(text, kAgeRule);
   return ms ? std::optional(static_cast<int64_t>(*ms)) : std::nullopt;
-}
-
-// A list or a rate that earlier releases read is stored as it was given, because they compare the
-// texts when a queue is declared again.
-
-bool is_old_period(std::string_view text) {
-  text = without_spaces(text);
-  const std::string_view unit = text.substr(std::min(text.find_first_not_of(kDigits), text.size()));
-  return unit == "ms" || unit == "s" || unit == "m" || unit == "h" || unit == "d";
-}
-
-bool is_old_list(std::string_view text) {
-  const size_t comma = text.find(',');
-  return is_old_period(text.substr(0, comma)) &&
-         (comma == text.npos || is_old_list(text.substr(comma + 1)));
-}
-
-bool is_old_rate(std::string_view text, const Rate& rate) {
-  constexpr size_t kTextBytesMax = 64;
-  constexpr std::string_view kBurst = " burst ";
-  const auto spells = [](std::string_view part, uint32_t number) {
-    return without_spaces(part).find_first_not_of(kDigits) == part.npos &&
-           integer_in(part) == number;
-  };
-  const size_t slash = text.find('/'), burst = text.find(kBurst, slash);
-  return slash != text.npos && text.size() <= kTextBytesMax &&
-         spells(text.substr(0, slash), rate.count) &&
-         is_old_period(text.substr(0, burst).substr(slash + 1)) &&
-         (burst == text.npos || spells(text.substr(burst + kBurst.size()), rate.burst));
 }
 
 std::vector<std::string_view> parts_between(char separator, std::string_view text, size_t most) {
@@ -124,10 +94,9 @@ Result<SettingValue, std::string> ValueRange::read(std::string_view text) const 
   } else if (type == Type::delays) {
     const auto list = parse_delays(text);
     if (!list) return {kAsError, list.error()};
-    return SettingValue(is_old_list(text) ? std::string(text) : delays_text(*list));
+    return SettingValue(delays_text(*list));
   } else if (type == Type::rate) {
-    if (const auto rate = parse_rate(text))
-      return SettingValue(is_old_rate(text, *rate) ? std::string(text) : rate_text(*rate));
+    if (const auto rate = parse_rate(text)) return SettingValue(rate_text(*rate));
   } else if (is_allowed_text(text, *this)) {
     return SettingValue(std::string(text));
   }

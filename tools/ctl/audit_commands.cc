@@ -123,8 +123,7 @@ void add_audit_command(CLI::App& app, Session& session) {
                "Only from this time on, such as 5h for five hours ago, or 2026-01-31T12:00:00Z")
         ->transform(instant());
     add_filter(command, "--until", "until", "Only up to this time")->transform(instant());
-    command
-        ->add_option("-n,--count,--limit", options->limit, "Maximum number of entries (default 50)")
+    command->add_option("-n,--count", options->limit, "Maximum number of entries (default 50)")
         ->check(CLI::Range(1, 1'000'000));
   }
   add_example(*timeline, "tarrymqctl timeline --since 12h --level action");

@@ -283,7 +283,7 @@ void add_cluster_commands(CLI::App& app, Session& session) {
               "  $ tarrymqctl cluster await-in-sync --nodes 3 --timeout 600\n"
               "  $ tarrymqctl cluster status --secret-file /etc/tarrymq/cluster.secret");
   // CLI11 runs the inner callback first, so that only chooses what runs after the check of --vhost.
-  const auto add = [cluster, o](std::string name, const std::string& help,
+  const auto add = [cluster, o](const std::string& name, const std::string& help,
                                 std::function<void()> run) {
     CLI::App* command = cluster->add_subcommand(name, help);
     command->group("Commands");
@@ -291,8 +291,7 @@ void add_cluster_commands(CLI::App& app, Session& session) {
     command->footer(
         "--timeout limits the wait, and --secret-file reaches a node that has no leader.\n"
         "See tarrymqctl help for these and the other global options.");
-    std::replace(name.begin(), name.end(), '-', '_');
-    return name == command->get_name() ? command : command->alias(name);
+    return command;
   };
   add("status", "Shows the leader, the members, which are in sync, and the state of etcd",
       [&session] { show_cluster(session); });

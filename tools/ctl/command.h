@@ -174,10 +174,6 @@ std::string password_or_stdin(const std::string& given);
 void set_limits(Session& session, const std::string& at, const std::string& limits);
 /// Returns words such as "import 3 definitions (queues: 3)", or "" if there are none.
 std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost);
-/// Posts definitions to `at`, which is the route of a dry run, and returns the answer. Returns
-/// nothing if the broker is too old to have that route.
-std::optional<Json> dry_run_of_import(Client& client, const std::string& at,
-                                      const std::string& definitions);
 
 void add_status_commands(CLI::App& app, Session& session);
 void add_audit_command(CLI::App& app, Session& session);

@@ -185,31 +185,26 @@ void print_dry_run(const Json& answer) {
 
 void check_import(Session& session, const VhostFilter& vhost, const std::string& text,
                   bool strict) {
-  const auto answer = dry_run_of_import(
-      session.client(), with_owner(session, path_in(vhost, "definitions-dry-run")), text);
-  if (!answer) {
-    throw Failure{kExitRefused,
-                  "this broker cannot check an import, which needs TarryMQ 0.19 or later; nothing "
-                  "was imported"};
-  }
+  const std::string at = with_owner(session, path_in(vhost, "definitions-dry-run"));
+  const Json answer = session.client().call("POST", at, text).json();
   const auto count = [&answer](const char* list, const auto& holds) {
-    const Json& all = answer->at(list);
+    const Json& all = answer.at(list);
     return static_cast<uint64_t>(std::count_if(all.begin(), all.end(), holds));
   };
   const uint64_t created =
       count("changes", [](const Json& one) { return one["before"].is_null(); });
   const uint64_t at_risk = count("queues", [](const Json& one) { return !one["risks"].empty(); });
-  const size_t skipped = answer->at("skipped").size();
+  const size_t skipped = answer.at("skipped").size();
   const std::string summary = "nothing was imported; the import would create " +
                               counted(created, "object") + " and change " +
-                              std::to_string(answer->at("changes").size() - created) + ", with " +
+                              std::to_string(answer.at("changes").size() - created) + ", with " +
                               std::to_string(skipped) + " skipped or changed and " +
                               counted(at_risk, "queue") + " that can lose messages";
   const bool as_json = session.format() == Format::json;
   if (as_json)
-    print_object(*answer, Format::json);
+    print_object(answer, Format::json);
   else
-    print_dry_run(*answer);
+    print_dry_run(answer);
   std::cout.flush();
   if (strict && skipped + at_risk > 0) throw Failure{kExitRefused, summary};
   if (!as_json) session.say(summary);
@@ -251,15 +246,6 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
   if (total == 0) return "";
   return "import " + counted(total, "definition") + " (" + sections + ")" +
          (vhost ? " into vhost '" + *vhost + "'" : "");
-}
-
-std::optional<Json> dry_run_of_import(Client& client, const std::string& at,
-                                      const std::string& definitions) {
-  const Answer answer = client.try_call("POST", at, definitions);
-  if (answer.status == 404 && answer.body.find("no vhost") == std::string::npos)
-    return std::nullopt;
-  if (answer.status != 200) client.fail("POST", at, answer);
-  return std::optional<Json>(std::in_place, answer.json());
 }
 
 void add_definition_commands(CLI::App& app, Session& session) {

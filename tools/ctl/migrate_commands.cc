@@ -285,8 +285,7 @@ void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
   if (o.main_queue.empty()) o.main_queue = o.into;
   const tarry::LinkUri from = read_source_uri(session, o.from);
   const Json queue = session.client().get(path("queues", vhost, o.into));
-  // Older brokers omit retry_enabled, and there only the argument turns retries on.
-  if (!queue.value("retry_enabled", has_path(queue, "arguments.x-delayed-retry-min"))) {
+  if (at_path(queue, "retry_enabled") != true) {
     throw Failure{kExitRefused, "queue '" + o.into +
                                     "' has no retries; turn them on first with retry_set, "
                                     "retry_rule_set or the argument x-delayed-retry-min"};
@@ -331,8 +330,7 @@ void add_migrate_commands(CLI::App& app, Session& session) {
                       "Header that holds the retry count; by default the count comes from x-death");
   command->add_option("--counter-base", o->counter_base,
                       "Value of that header before the first failed delivery (0 or 1)");
-  command->add_option("--max-messages,--limit", o->limit,
-                      "Maximum number of messages to move; 0 means no limit");
+  command->add_option("--limit", o->limit, "Maximum number of messages to move; 0 means no limit");
   command->add_flag("--dry-run", o->dry_run, "Count the messages without moving them");
 }
 

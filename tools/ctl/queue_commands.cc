@@ -25,7 +25,7 @@ Query conditions(const QueueOptions& o) {
   return query;
 }
 
-/// Purges or deletes. An older broker may answer without a body.
+/// Purges or deletes.
 Json remove_messages(Session& session, const std::string& at, const QueueOptions& o) {
   Query query = conditions(o);
   query.emplace_back("count", "true");
@@ -153,7 +153,6 @@ void declare_queue(Session& session, const std::string& vhost, const QueueOption
 void add_queue_management(const QueueCommands& commands, QueueOptions& o) {
   CLI::App* declare =
       commands.add("declare_queue", "Declares a queue, which is durable by default", declare_queue);
-  declare->alias("create_queue");
   add_required(*declare, "name", o.name);
   add_defaulted(*declare, "--arguments", o.arguments,
                 "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'");
@@ -205,7 +204,6 @@ void delete_exchange(Session& session, const std::string& vhost, const QueueOpti
 void add_exchange_management(const QueueCommands& commands, QueueOptions& o) {
   CLI::App* declare = commands.add(
       "declare_exchange", "Declares an exchange, which is durable by default", declare_exchange);
-  declare->alias("create_exchange");
   add_required(*declare, "type", o.type, "Exchange type, such as direct, fanout, topic or headers");
   add_required(*declare, "name", o.name);
   add_defaulted(*declare, "--arguments", o.arguments, "Exchange arguments as a JSON object");

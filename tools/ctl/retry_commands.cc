@@ -22,7 +22,7 @@ void show_so_far(const Json& queue) {
   const auto number = [&](const char* key) { return cell(stats.value(key, Json(0))); };
   std::cout << "since the broker started: " << number("scheduled") << " scheduled, "
             << number("redelivered") << " came due, " << number("postponed") << " postponed, "
-            << messages_waiting(queue) << " waiting now\n"
+            << number_at(queue, "messages_waiting") << " waiting now\n"
             << "dead-lettered: " << by_reason(stats.value("dead_lettered", Json::object()))
             << "; dropped: " << by_reason(stats.value("dropped", Json::object())) << "\n";
   if (const uint64_t kept = number_at(queue, "trash_messages"),
@@ -37,9 +37,8 @@ void show_so_far(const Json& queue) {
             << " ms\n";
 }
 
-/// Returns whether an answer of the route /retry shows retries as on. Older brokers omit the field
-/// and answer only for such queues.
-bool has_retries(const Json& retry) { return retry.is_object() && retry.value("enabled", true); }
+/// Returns whether an answer of the route /retry shows retries as on.
+bool has_retries(const Json& retry) { return at_path(retry, "enabled") == true; }
 
 std::string retry_state(const Json& retry) {
   if (has_retries(retry)) return "on";
@@ -53,7 +52,6 @@ std::string retry_state(const Json& retry) {
 
 /// Explains why the queue would drop a message at its limit, or returns "" if it would not.
 std::string dead_letter_gap(const Json& retry) {
-  if (!has_path(retry, "dead_letter_exchange")) return "";
   if (retry.at("dead_letter_exchange").is_null()) return "it has no dead-letter exchange";
   if (at_path(retry, "holds_dead_letters") == true) return "";
   const Json problem = at_path(retry, "dead_letter_problem");
@@ -302,7 +300,7 @@ void add_delayed(CLI::App& app, Session& session) {
     act->add_option("ids", o->ids, "Ids from list_delayed or list_messages")->check(not_empty());
     act->add_option("--filter", o->filter,
                     "The filter as a JSON object with the keys of the HTTP API, such as error or "
-                    "delivery_count_min")
+                    "attempt_min")
         ->check(not_empty());
     add_filter_options(*act, o->more_filter, {"queue", "stored_in", "state", "reason"});
     act->add_flag("--all", o->all, "Select all waiting messages");

@@ -4,7 +4,6 @@
 
 #include "ctl/command.h"
 #include "ctl/display_text.h"
-#include "ctl/failures/dead_letter_setup.h"
 #include "ctl/retry_settings.h"
 
 namespace ctl {
@@ -123,18 +122,6 @@ void print_rule_dry_run(const Json& rule) {
   std::cout << "this was a dry run, and nothing was changed\n";
 }
 
-/// `queue` is the dead-letter queue that the rule has through a policy, or "".
-void add_dead_letter_fields(Json& rule, const DeadLetterSetup& setup, const std::string& queue) {
-  if (rule.contains("dead_letter_queue")) rule["dead_letter_policy"] = nullptr;
-  if (queue.empty() || rule.contains("dead_letter_queue")) return;
-  rule["dead_letter_queue"] = queue;
-  rule["dead_letter_policy"] = setup.policy();
-  if (!rule.contains("dry_run")) return;
-  // The broker's preview does not know of the policy, which gives each of these an exchange.
-  rule["without_dead_letter_exchange"] = 0;
-  rule["queue_names_without_dead_letter_exchange"] = Json::array();
-}
-
 void set_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
   Json body = o.settings;
   if (body.empty() && o.dead_letters.queue.empty())
@@ -145,33 +132,19 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   if (o.apply_to != "queues") body["apply-to"] = o.apply_to;
   if (!o.except.empty()) body["except"] = o.except;
   const std::string at = path("retry-rules", vhost, o.name);
-  const DeadLetterSetup setup(session, vhost, o.name);
-  const std::string of_policy = setup.present_queue();
   const Answer present = session.client().try_call("GET", at);
   if (present.status != 200 && present.status != 404) session.client().fail("GET", at, present);
-  Json before = present.status == 200 ? present.json() : Json::object();
-  add_dead_letter_fields(before, setup, of_policy);
+  const Json before = present.status == 200 ? present.json() : Json::object();
   o.dead_letters.put(body, text_at(before, "dead_letter_queue"));
   const Json removed = removed_settings(before, body);
-  const std::string dead = text_at(body, "dead_letter_queue");
-  const bool by_policy = !dead.empty() && setup.is_needed(body);
-  if (by_policy) {
-    body.erase("dead_letter_queue");
-    setup.apply(dead, body, o.dry_run);
-  }
   // Only a dry run tells which queues lose the rule that this one replaces.
   Json trial = body;
   trial["dry_run"] = true;
   const Json preview = put_settings(session, at, trial, {tarry::kRetryRows, tarry::kFlowRows});
   Json rule = o.dry_run ? preview : session.client().send("PUT", at, body);
-  if (!o.dry_run && !by_policy && !of_policy.empty()) {
-    session.client().remove(path("policies", vhost, setup.policy()));
-    session.say("removed policy '" + setup.policy() + "', which the rule no longer needs");
-  }
   say_losses(session, preview, o.dry_run);
   const bool replaced = rule.is_null();  // The broker then answers without a body.
   if (replaced) rule = session.client().get(at);
-  add_dead_letter_fields(rule, setup, dead);
   if (session.format() == Format::json) {
     if (!removed.empty()) session.say(removal_text(removed, rule, o.dry_run));
     return print_object(rule, Format::json);
@@ -180,8 +153,6 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   if (o.dry_run) return print_rule_dry_run(rule);
   std::cout << (replaced ? "replaced" : "created") << " retry rule '" << printable(o.name)
             << "' in vhost '" << printable(vhost) << "'\n";
-  if (body["pattern"] != o.pattern)
-    std::cout << "the pattern leaves out the dead-letter queue: " << cell(body["pattern"]) << "\n";
   if (gives_retries(rule)) print_schedule(preview_schedule(session, o.settings));
   say_what_protect_adds(preview);
   print_notable_queues(rule);
@@ -193,9 +164,7 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
 }
 
 void show_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
-  Json rule = session.client().get(path("retry-rules", vhost, o.name));
-  const DeadLetterSetup setup(session, vhost, o.name);
-  add_dead_letter_fields(rule, setup, setup.present_queue());
+  const Json rule = session.client().get(path("retry-rules", vhost, o.name));
   if (session.format() == Format::json) return print_object(rule, Format::json);
   for (const char* key : {"name", "pattern", "priority"})
     std::cout << key << ": " << cell(rule.at(key)) << "\n";
@@ -205,25 +174,15 @@ void show_retry_rule(Session& session, const std::string& vhost, const RuleOptio
 }
 
 void clear_retry_rule(Session& session, const std::string& vhost, const RuleOptions& o) {
-  const DeadLetterSetup setup(session, vhost, o.name);
-  const std::string dead = setup.present_queue(), at = path("retry-rules", vhost, o.name);
-  const std::string of_rule = text_at(session.client().try_get(at), "dead_letter_queue");
-  // An older broker refuses the parameter, and so deletes nothing.
-  const Answer trial = session.client().try_call("DELETE", at + "?dry_run=true");
-  // The policy outlives a rule that was deleted over HTTP.
-  if (!o.dry_run && (dead.empty() || session.client().try_call("GET", at).status != 404))
-    session.client().remove(at);
-  if (o.dry_run && trial.status != 200) session.client().fail("DELETE", at, trial);
-  if (trial.status == 200) say_losses(session, trial.json(), o.dry_run);
+  const std::string at = path("retry-rules", vhost, o.name);
+  const std::string dead = text_at(session.client().try_get(at), "dead_letter_queue");
+  const Json trial = session.client().call("DELETE", at + "?dry_run=true").json();
+  if (!o.dry_run) session.client().remove(at);
+  say_losses(session, trial, o.dry_run);
   if (o.dry_run) return session.say("this was a dry run, and nothing was changed");
-  if (!of_rule.empty())
-    session.say("no more dead letters go to queue '" + of_rule +
+  if (!dead.empty())
+    session.say("no more dead letters go to queue '" + dead +
                 "' by this rule; that queue and its messages stay");
-  if (dead.empty()) return;
-  session.client().remove(path("policies", vhost, setup.policy()));
-  session.say("also removed policy '" + setup.policy() +
-              "', so no more dead letters go to queue '" + dead +
-              "' by it; that queue and its messages stay");
 }
 
 void protect_queues(Session& session, const std::string& vhost, const RuleOptions& o) {
@@ -247,7 +206,6 @@ void protect_queues(Session& session, const std::string& vhost, const RuleOption
             << " retry rule '" << cell(answer.at("name")) << "' in vhost '" << printable(vhost)
             << "'.\n";
   print("changes", "");
-  print("conversion", "\nThis converts a rule of an earlier version:\n");
   print("coverage", o.dry_run ? "\nThe result would be:\n" : "\n", o.dry_run ? "  " : "");
   print("summary", "\nWhere the rule is in effect:\n");
   if (const std::string note = text_at(answer, "configuration_note"); !note.empty())
@@ -304,18 +262,15 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
   const auto& o = commands.options;
   CLI::App* show = commands.add("retry_rule", "Shows a retry rule and how many queues it covers",
                                 show_retry_rule);
-  show->alias("retry_rule_show");
   CLI::App* set = commands.add(
       "retry_rule_set",
       "Gives retries or flow settings to all present and future queues whose names match a pattern",
       set_retry_rule);
-  set->alias("set_retry_rule");
   CLI::App* clear = commands.add(
       "retry_rule_clear",
       "Removes a retry rule, but not its dead-letter queue; waiting messages still come "
       "back at their due time",
       clear_retry_rule);
-  clear->alias("clear_retry_rule")->alias("retry_rule_delete");
   for (CLI::App* command : {show, set, clear})
     add_required(*command, "name", o->name, "Name of the rule")->check(not_empty());
 

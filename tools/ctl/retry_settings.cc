@@ -10,32 +10,25 @@ namespace {
 using tarry::kFlowRows, tarry::kRetryRows, tarry::SettingKey, tarry::SettingKeys;
 using ValueType = tarry::ValueRange::Type;
 
-std::string short_flag(const SettingKey& key) {
+std::string flag_of(const SettingKey& key) {
   std::string flag = std::string("--") + key.name;
   std::ranges::replace(flag, '_', '-');
   return flag;
 }
 
-/// A setting's flag is named after its queue argument, and its key is an alias.
-std::string flags_of(const SettingKey& key, const char* separator) {
-  const std::string alias = short_flag(key);
-  const std::string flag = *key.argument ? "-" + std::string(key.argument + 1) : alias;
-  return flag == alias ? flag : flag + separator + alias;
-}
-
-/// Calls the setting that the broker's reason is about by its flags, and also one that it requires.
+/// Calls the setting that the broker's reason is about by its flag, and also one that it requires.
 Failure with_flags(Failure failure, std::initializer_list<SettingKeys> tables) {
   std::string& line = failure.line;
   for (const SettingKeys keys : tables) {
     for (const SettingKey& key : keys) {
       const std::string name = key.name;
       if (line.ends_with(" requires " + name))
-        line.replace(line.size() - name.size(), name.size(), flags_of(key, "/"));
+        line.replace(line.size() - name.size(), name.size(), flag_of(key));
       size_t at = line.starts_with(name + ":") || line.starts_with(name + " is ") ? 0 : line.npos;
       for (const char* verb : {" requires ", " cannot "}) {
         if (const size_t comma = line.rfind(", " + name + verb); comma != line.npos) at = comma + 2;
       }
-      if (at != line.npos) line.replace(at, name.size(), flags_of(key, "/"));
+      if (at != line.npos) line.replace(at, name.size(), flag_of(key));
     }
   }
   return failure;
@@ -48,7 +41,7 @@ Json value_of_option(const SettingKey& key, const std::string& text, bool is_of_
   if (value) return std::visit([](const auto& one) { return Json(one); }, *value);
   const Json given = json_or_text(text);
   if (!is_of_schedule || given.is_number_integer()) return given.is_number() ? given : Json(text);
-  throw Failure{kExitUsage, flags_of(key, "/") + ": " + value.error()};
+  throw Failure{kExitUsage, flag_of(key) + ": " + value.error()};
 }
 
 std::vector<std::string> setting_keys() {
@@ -91,13 +84,13 @@ void add_setting_options(CLI::App& command, SettingKeys keys, Json& body) {
   for (const SettingKey& key : keys) {
     const ValueType type = key.values.type;
     if (type == ValueType::boolean)
-      add_switch_option(command, flags_of(key, ","), body, key.name, key.help);
+      add_switch_option(command, flag_of(key), body, key.name, key.help);
     if (type == ValueType::boolean || type == ValueType::queue_name) continue;
     const bool is_of_schedule = key.values.is_number() && keys.data() == kRetryRows.data();
     const auto store = [&body, &key, is_of_schedule](const std::string& text) {
       body[key.name] = value_of_option(key, text, is_of_schedule);
     };
-    command.add_option_function<std::string>(flags_of(key, ","), store, key.help)
+    command.add_option_function<std::string>(flag_of(key), store, key.help)
         ->check(not_empty())
         ->type_name(!is_of_schedule              ? "TEXT"
                     : type == ValueType::integer ? "INT"
@@ -107,7 +100,7 @@ void add_setting_options(CLI::App& command, SettingKeys keys, Json& body) {
 
 std::string setting_flags(SettingKeys keys) {
   std::string flags;
-  for (const SettingKey& key : keys) flags += (flags.empty() ? "" : ", ") + short_flag(key);
+  for (const SettingKey& key : keys) flags += (flags.empty() ? "" : ", ") + flag_of(key);
   return flags;
 }
 

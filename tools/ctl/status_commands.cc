@@ -56,7 +56,7 @@ void status(Session& session) {
   line("Unacknowledged",
        std::to_string(number_at(overview, "queue_totals.messages_unacknowledged")));
   const uint64_t delayed = number_at(overview, "queue_totals.messages_delayed");
-  const uint64_t waiting = messages_waiting(at_path(overview, "queue_totals"));
+  const uint64_t waiting = number_at(overview, "queue_totals.messages_waiting");
   line("Waiting for a retry", std::to_string(waiting));
   if (delayed > waiting) line("Planned", std::to_string(delayed - waiting));
   if (const uint64_t kept = number_at(overview, "queue_totals.stream_messages"))

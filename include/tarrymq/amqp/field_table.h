@@ -89,10 +89,9 @@ struct FieldValue {
 /// Returns a text such as `the value '1' of type 'signedint'`, or `none`.
 std::string value_in_words(const FieldValue* value);
 
-/// Older releases read L as unsigned, and took a time or size of 2^63 or more as the largest one.
-/// This replaces such a value, which is now negative, with INT64_MAX. If `as_in` is given, it does
-/// so only where that table has INT64_MAX.
-void saturate_amounts(FieldTable& table, const FieldTable* as_in = nullptr);
+/// Turns a time or a size of 2^63 or more, which has become a negative L, into INT64_MAX. Returns
+/// true if the table had one.
+bool saturate_amounts(FieldTable& table);
 
 inline bool FieldTable::empty() const { return entries.empty(); }
 inline bool operator==(const FieldTable& a, const FieldTable& b) { return a.entries == b.entries; }

@@ -33,7 +33,7 @@ Result<FieldTable, ArgumentComplaint> read_settings(std::span<const SettingKey> 
 
 /// Returns the retry or flow setting of a queue argument, or null.
 const SettingKey* setting_of_argument(std::string_view argument);
-/// Turns a value of this queue argument into one that earlier releases read, such as "30s" into
+/// Turns a value of this queue argument into its stored form, such as "30s" into
 /// 30000. Returns false if it was one already, or is not valid.
 bool respell_argument(std::string_view argument, FieldValue& value);
 bool respell_arguments(FieldTable& arguments);

@@ -35,8 +35,6 @@ struct LinkRecord {
   std::optional<StreamBookmark> bookmark{};
   /// What the queue of a shovel from an exchange may still be bound to, for earlier definitions.
   std::vector<LinkPlace> old_bindings{};
-  /// These two are stored only if the cluster's format allows it.
-  bool stores_place = true;
 };
 
 }  // namespace tarry

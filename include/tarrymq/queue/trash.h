@@ -68,8 +68,6 @@ class TrashKeeper {
   virtual ~TrashKeeper() = default;
   /// Says why no trash takes such a message at present, in a literal, or returns null.
   virtual const char* why_closed(TrashKind kind) = 0;
-  /// Returns false while a cluster's format is too old for a trash without its queue.
-  virtual bool outlives_queues() = 0;
   /// Returns how many bytes of new messages the trash of this queue could keep.
   virtual uint64_t room_for(const QueueIdentity& queue, TrashKind kind) = 0;
   /// Returns what this lane of a trash may keep at present.

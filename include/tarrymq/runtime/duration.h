@@ -56,7 +56,7 @@ inline constexpr std::string_view kPaceForm = "a rate such as 100/s, 10/m or 0.5
 std::optional<Rate> parse_rate(std::string_view text);
 /// Reads the same texts as a number per second, which may be 0. A pace has no burst and no bound.
 std::optional<double> parse_pace(std::string_view text);
-/// Writes the form that is stored, and that older releases read.
+/// Writes the form that is stored.
 std::string rate_text(const Rate& rate);
 
 }  // namespace tarry

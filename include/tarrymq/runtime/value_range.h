@@ -36,7 +36,7 @@ struct ValueRange {
   std::span<const std::string_view> words = {};
 
   constexpr bool is_number() const { return type < Type::boolean; }
-  /// Returns the value in a form that earlier releases can read, so "30s" gives 30000. The error
+  /// Returns the value in its stored form, so "30s" gives 30000. The error
   /// says what the text was and what is allowed.
   Result<SettingValue, std::string> read(std::string_view text) const;
   /// Returns a text such as "expected an integer >= 1, such as 2".

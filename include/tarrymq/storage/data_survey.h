@@ -1,7 +1,5 @@
 #pragma once
 
-#include <cstdint>
-#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,13 +8,10 @@
 
 namespace tarry {
 
-/// The parts of a data directory that decide which releases can use it.
+/// The parts of a data directory that decide its format.
 struct DataSurvey {
   std::vector<std::pair<std::string, std::string>> definitions;  // keys and values, in key order
-  std::set<uint64_t> logs;             // the ids of the queues and trashes that have one
-  std::set<uint64_t> discarding_logs;  // those with an event of format 15
-  std::set<uint64_t> keeping_logs;     // those with a note that keeps transient records
-  bool is_copy = false;                // See copy_mark.h.
+  bool keeps_transient_backlog = false;  // A queue has the note of format 16 for that.
 };
 
 /// Reads the definitions and all ack logs. It blocks, changes no file and takes no lock, so a

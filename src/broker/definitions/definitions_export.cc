@@ -8,7 +8,6 @@
 #include "broker/definitions/definitions.h"
 #include "broker/policy/queue_arguments.h"
 #include "broker/registry/registry_reader.h"
-#include "broker/stored/flow_format.h"
 #include "broker/vhost/declare.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/exchanges.h"
@@ -299,7 +298,7 @@ class Export {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
           if (!is_exported(queue)) return;
           out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
-                         heeded_arguments(queue), *queue.retry_override, queue.flow().changes,
+                         queue.arguments, *queue.retry_override, queue.flow().changes,
                          queue.flow().exceptions});
         });
       });

@@ -17,7 +17,6 @@
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
-#include "broker/stored/flow_format.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -401,17 +400,17 @@ class Import : public std::enable_shared_from_this<Import> {
     };
     if (wanted.flow_override && !wanted.flow_override->empty()) {
       change("flow_override", [&](QueueEntry& queue, DefinitionBatch& batch) {
-        auto set = set_flow_override(core_, queue, *wanted.flow_override, batch);
+        set_flow_override(queue, *wanted.flow_override, batch);
         for (const auto& [key, reason] : merge_flow(queue.identity(), queue).skipped) {
           if (queue.flow().changes.find(key->name))
             note(entry.label + ": " + key->name + " is kept but has no effect: it " + reason);
         }
-        return set;
+        return Result<void, PeerError>();
       });
     }
     if (wanted.exceptions && !wanted.exceptions->empty()) {
       change("group_exceptions", [&](QueueEntry& queue, DefinitionBatch& batch) {
-        return set_exceptions(core_, queue, *wanted.exceptions, batch);
+        return set_exceptions(queue, *wanted.exceptions, batch);
       });
     }
   }
@@ -429,7 +428,7 @@ class Import : public std::enable_shared_from_this<Import> {
       declare.arguments.set("x-queue-type", *type);
     const auto same = check_queue_equivalent(
         vhost.name, declare,
-        {existing->durable, existing->identity().auto_delete, heeded_arguments(*existing)});
+        {existing->durable, existing->identity().auto_delete, existing->arguments});
     if (existing->identity().exclusive)
       note(entry.label + kKeepsItsSettings + ": it is exclusive to a connection");
     else if (!same)

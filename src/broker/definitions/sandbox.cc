@@ -70,11 +70,6 @@ void copy_queue(Core& core, Vhost& vhost, const QueueEntry& real) {
   const QueueId id = *core.next_queue_id(true);
   entry->handle = core.create_queue(id, real.identity(), {});
   entry->durable = real.durable;
-  entry->ignores_flow_arguments = real.ignores_flow_arguments;
-  entry->ignores_stream_source = real.ignores_stream_source;
-  entry->ignores_id_arguments = real.ignores_id_arguments;
-  entry->has_older_arguments = real.has_older_arguments;
-  entry->has_older_override = real.has_older_override;
   entry->arguments = real.arguments;
   entry->declared = real.declared;
   entry->retry_override = real.retry_override;

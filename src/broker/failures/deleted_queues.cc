@@ -2,7 +2,6 @@
 
 #include "broker/moves/trashes.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/stored_arguments.h"
 #include "broker/vhost/holding.h"
 
 namespace tarry {
@@ -40,7 +39,8 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
           !entry.flow().changes.empty())
         return {};
       core_.registry.find_vhost(vhost_)->set_override(entry, old.retry_override);
-      return set_flow_override(core_, entry, old.flow_override, batch);
+      set_flow_override(entry, old.flow_override, batch);
+      return {};
     };
     change_queue(core_, &login_, vhost_, old.declare.name, "settings", edit,
                  [self = shared_from_this()](const Result<void, PeerError>& changed) {
@@ -111,7 +111,6 @@ void restore_deleted_queue(Core& core, const Login& login, const QueueIdentity& 
         "no " + exchange_named(trash.holds_for, trash.vhost) +
         "; declare and bind it again, and then repeat this to bring its messages back"));
   }
-  drop_ignored_arguments(stored->queue);
   const auto steps = std::make_shared<QueueRestoration>(core, login, trash.vhost,
                                                         std::move(*stored), std::move(answer));
   if (exists) return steps->give_overrides(!is_bound);

@@ -5,7 +5,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/queue/setting_table.h"
 
@@ -84,7 +83,8 @@ class FlowManager final : public FlowOperations {
     change(std::move(of), std::move(answer),
            [this, changes](QueueEntry& entry, DefinitionBatch& batch) {
              const auto valid = check_flow_override(entry, changes);
-             return valid ? set_flow_override(core_, entry, changes, batch) : valid;
+             if (valid) set_flow_override(entry, changes, batch);
+             return valid;
            });
   }
 
@@ -92,8 +92,6 @@ class FlowManager final : public FlowOperations {
     change(std::move(of), std::move(answer),
            [this, pause](QueueEntry& entry,
                          DefinitionBatch& batch) mutable -> Result<void, PeerError> {
-             if (auto allowed = check_format(core_, {feature::kPauses}); pause && !allowed)
-               return allowed;
              const auto present = flow_info(entry, core_.clock).pause;
              if (pause && present) pause->since_ms = present->since_ms;
              entry.changed_flow().set_pause(std::move(pause));
@@ -128,7 +126,7 @@ class FlowManager final : public FlowOperations {
     change(std::move(of), std::move(answer),
            [this, key, exception](QueueEntry& entry, DefinitionBatch& batch) {
              const auto valid = check_has_groups(entry);
-             return valid ? set_exceptions(core_, entry, {{key, exception}}, batch) : valid;
+             return valid ? set_exceptions(entry, {{key, exception}}, batch) : valid;
            });
   }
 
@@ -177,17 +175,13 @@ class FlowManager final : public FlowOperations {
 
 }  // namespace
 
-Result<void, PeerError> set_flow_override(const Core& core, QueueEntry& entry,
-                                          const FlowValues& changes, DefinitionBatch& batch) {
-  if (auto allowed = check_format(core, flow_features(changes)); !allowed) return allowed;
-  entry.has_older_override = false;
+void set_flow_override(QueueEntry& entry, const FlowValues& changes, DefinitionBatch& batch) {
   entry.changed_flow().changes = changes;
   definition::put_queue(entry, batch);
-  return {};
 }
 
 /// The queue shares the exceptions, so they are copied. Only those that change are written.
-Result<void, PeerError> set_exceptions(const Core& core, QueueEntry& entry,
+Result<void, PeerError> set_exceptions(QueueEntry& entry,
                                        const GroupExceptions& changes, DefinitionBatch& batch) {
   GroupExceptions all = entry.flow().exceptions ? *entry.flow().exceptions : GroupExceptions();
   const size_t before = all.size();
@@ -209,7 +203,6 @@ Result<void, PeerError> set_exceptions(const Core& core, QueueEntry& entry,
   if (all.size() > kGroupExceptionsMax)
     return bad_request(queue_of(entry) + " may have at most 10000 exceptions: remove one first");
   if (all.size() > before) {
-    if (auto allowed = check_format(core, {feature::kGroupExceptions}); !allowed) return allowed;
     if (!definitions_may_grow()) return no_memory_for("exception of " + queue_of(entry));
   }
   entry.changed_flow().set_exceptions(std::move(all));

@@ -199,7 +199,6 @@ void LinkManager::save_shovel(const WantedLink& shovel, Task stored) {
   parameter->link->remaining = shovel.record.remaining;
   parameter->link->bookmark = shovel.record.bookmark;
   parameter->link->old_bindings = shovel.record.old_bindings;
-  store_place_when_allowed(core_, *parameter);
   core_.commit(lock,
                {{{definition::parameter_key(kShovel, shovel.vhost, shovel.name),
                   definition::value_of(*parameter)}},

@@ -19,7 +19,7 @@ namespace {
 
 using ParsedLink = Result<LinkDefinition, std::string>;
 
-/// An older release has stored any value, so one that is not JSON counts as null.
+/// A value that is not JSON counts as null.
 FieldValue parameter_fields(const ParameterInfo& parameter) {
   const auto value = value_from_json(nlohmann::json::parse(parameter.value_json, nullptr, false));
   return value ? *value : FieldValue();
@@ -231,23 +231,7 @@ Result<void, PeerError> check_link_parameter(const Core& core, const ParameterIn
                        " in place of a secret, which only the link's owner and administrators see");
   }
   const auto check = parameter.component == kUpstreamSet ? check_set : check_link;
-  if (auto checked = check(core, parameter, value); !checked) return checked;
-  return check_format(core, link_features(parameter));
-}
-
-/// An older release does not run a link with a key that it does not know, whatever its value.
-Features link_features(const ParameterInfo& parameter) {
-  const FieldValue value = parameter_fields(parameter);
-  const FieldArray links = value.array() ? *value.array() : FieldArray{value};
-  const auto has = [&links](std::string_view key) {
-    return std::ranges::any_of(
-        links, [key](const FieldValue& link) { return link.table() && link.table()->find(key); });
-  };
-  Features used{feature::kLinks};
-  if (has("as-is") || has("dest-as-is")) used.push_back(feature::kAsIsLinks);
-  if (has("dest-http-headers") || has("dest-http-proxy")) used.push_back(feature::kWebhookKeys);
-  if (has("dest-on-demand")) used.push_back(feature::kOnDemandLinks);
-  return used;
+  return check(core, parameter, value);
 }
 
 std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
@@ -259,22 +243,7 @@ std::string why_link_waits(const Core& core, const ParameterInfo& parameter) {
   return link.fault;
 }
 
-void store_place_when_allowed(Core& core, ParameterInfo& shovel) {
-  LinkRecord& record = *shovel.link;
-  record.stores_place = may_use_format(core, feature::kShovelPlaces.format);
-  if (record.stores_place || (!record.bookmark && record.old_bindings.empty())) return;
-  const std::string key = definition::parameter_key(kShovel, shovel.vhost, shovel.name);
-  core.held_back.add(key, [&core, key, vhost = shovel.vhost, name = shovel.name] {
-    Registry::Lock lock(core.registry.mutex);
-    auto& all = core.registry.parameters.changed();
-    const auto found = all.find(ParameterKey{kShovel, vhost, name});
-    if (found == all.end() || !core.registry.find_vhost(vhost)) return;
-    store_place_when_allowed(core, found->second);
-    core.commit(lock, {{{key, definition::value_of(found->second)}}, {}});
-  });
-}
-
-void inherit_place(Core& core, ParameterInfo& shovel, const ParameterInfo& old) {
+void inherit_place(const Core& core, ParameterInfo& shovel, const ParameterInfo& old) {
   constexpr size_t kOldBindingsMax = 100;
   const ParsedLink now = parse_link(core, shovel, parameter_fields(shovel));
   const ParsedLink before = parse_link(core, old, parameter_fields(old));
@@ -287,7 +256,6 @@ void inherit_place(Core& core, ParameterInfo& shovel, const ParameterInfo& old) 
       record.old_bindings.push_back(before->source.place);
     std::erase(record.old_bindings, now->source.place);
   }
-  store_place_when_allowed(core, shovel);
 }
 
 std::vector<WantedLink> list_wanted_links(const Core& core) {

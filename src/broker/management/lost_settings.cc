@@ -72,7 +72,7 @@ SettingLosses losses_by(const Core& core, std::string_view vhost_name, const Rul
         next.protection == flow.protection && (next.letters || entry.rule_target->rule.empty()))
       return;
     QueueEntry trial;
-    try_rules(*vhost, entry, next, trial);
+    try_rules(entry, next, trial);
     const std::string lost = lost_settings(settings_in_effect(*vhost, core.registry, entry),
                                            settings_in_effect(*vhost, core.registry, trial));
     if (!lost.empty()) losses[lost].add(entry.identity().name);

@@ -7,7 +7,6 @@
 #include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
-#include "broker/stored/formats.h"
 #include "broker/wording.h"
 #include "tarrymq/queue/setting_table.h"
 
@@ -23,12 +22,6 @@ bool is_complete(const RetryRuleInfo& rule) {
          (rule.protects || rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
 }
 
-/// Up to 0.16, `--framework` set `group_by` to one of these.
-constexpr std::string_view kOldFrameworkKeys[] = {
-    "type",         "header:task",       "json:actor_name",
-    "routing-key",  "json:displayName",  "json:messageType.0",
-    "json:pattern", "header:__TypeId__", "header:type"};
-
 /// A list of delays and a formula replace each other.
 void lay_values_over(FieldTable& values, const FieldTable& upper) {
   if (upper.find("min")) values.erase("delays");
@@ -41,8 +34,8 @@ void lay_values_over(FieldTable& values, const FieldTable& upper) {
 class ProtectionDraft {
  public:
   ProtectionDraft(RegistryReader& reader, const Vhost& vhost, const ProtectRequest& request,
-                  const Pattern& pattern, bool may_mark)
-      : reader_(reader), vhost_(vhost), request_(request), pattern_(pattern), may_mark_(may_mark) {}
+                  const Pattern& pattern)
+      : reader_(reader), vhost_(vhost), request_(request), pattern_(pattern) {}
 
   Result<Protection, PeerError> make() && {
     rule_ = {vhost_.name, request_.name.empty() ? default_name() : request_.name, "", 0, {}};
@@ -55,8 +48,7 @@ class ProtectionDraft {
     }
     rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
     lay_values_over(values_, values_of(rule_));
-    if (is_older_protection(rule_)) turn_groups_into_kinds();
-    rule_.protects = may_mark_;
+    rule_.protects = true;
     if (!out_.before) rank();
     rule_.priority = request_.priority.value_or(rule_.priority);
     if (auto merged = merge(); !merged) return merged.error();
@@ -139,7 +131,6 @@ class ProtectionDraft {
   void inherit(const RetryRuleInfo& broader) {
     if (is_complete(broader)) values_ = {};
     lay_values_over(values_, values_of(broader));
-    if (is_older_protection(broader)) turn_groups_into_kinds();
     if (broader.settings.disables()) values_.erase("type");
     const RetryRule own{rule_, pattern_, {}};
     for (const std::string& name : broader.except) {
@@ -149,20 +140,11 @@ class ProtectionDraft {
     out_.based_on.push_back(broader.name);
   }
 
-  void turn_groups_into_kinds() {
-    const FieldValue* key = values_.find("group_by");
-    if (!may_mark_ || !key || std::ranges::count(kOldFrameworkKeys, key->to_text()) == 0 ||
-        asks_for_groups(values_) || asks_for_groups(request_.given))
-      return;
-    values_.set("breaker_by", FieldValue(*key));
-    values_.erase("group_by");
-  }
-
   bool turns_off(std::string_view key) const { return std::ranges::count(request_.off, key) > 0; }
 
-  /// Without a breaker, or in an older format, kinds remain only as the key of wanted groups.
+  /// Without a breaker, kinds remain only as the key of wanted groups.
   void drop_unusable_kinds(const FieldValue& key) {
-    if (may_mark_ && values_.find("breaker_failures")) return;
+    if (values_.find("breaker_failures")) return;
     if (asks_for_groups(values_) && !values_.find("group_by")) values_.set("group_by", key);
     if (!request_.given.find("breaker_by")) values_.erase("breaker_by");
   }
@@ -201,7 +183,6 @@ class ProtectionDraft {
   const Vhost& vhost_;
   const ProtectRequest& request_;
   const Pattern& pattern_;
-  const bool may_mark_;  // The cluster's format allows it.
   Protection out_;
   RetryRuleInfo& rule_ = out_.rule;
   FieldTable values_;
@@ -214,11 +195,10 @@ Result<Protection, PeerError> draft_protection(const Core& core, const ProtectRe
   if (!pattern) return bad_request("pattern: " + pattern.error());
   if (too_slow_on_names(core.registry, request.vhost, *pattern))
     return bad_request("pattern: " + PatternScan::too_slow(request.pattern));
-  const bool may_mark = may_use_format(core, feature::kProtectMark.format);
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(request.vhost);
   if (!vhost) return no_vhost(request.vhost);
-  return ProtectionDraft(reader, *vhost, request, *pattern, may_mark).make();
+  return ProtectionDraft(reader, *vhost, request, *pattern).make();
 }
 
 }  // namespace tarry

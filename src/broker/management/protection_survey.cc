@@ -36,7 +36,7 @@ class ProtectionTrial {
     const bool seems_idle = role_.kind != QueueRole::work && !rule_->spells_out(name_) &&
                             entry_.handle->figures()[Figure::consumers] == 0;
     if (seems_idle && chosen_.protection == rule_) return out_.standing_by.add(name_);
-    try_rules(vhost_, entry_, chosen_, trial_);
+    try_rules(entry_, chosen_, trial_);
     const RetryInfo info = retry_info(registry, vhost_, trial_);
     const std::string obstacle(info.changes.disables()
                                    ? "its override has the type disabled"
@@ -70,11 +70,6 @@ class ProtectionTrial {
     if (rule_->excepts(name_)) reason = Protection::kExcepted;
     if (rule_->spares(name_)) reason = Protection::kOwnTarget;
     out_.left_out[reason].add(name_);
-    if (reason == Protection::kExcepted && out_.before && !out_.before->protects &&
-        entry_.handle->figures()[Figure::consumers] > 0)
-      out_.warn(name_,
-                "It has consumers, but stays in the list except, to which earlier versions added "
-                "queues by themselves. --off except empties that list.");
   }
 
   void check_role() {

@@ -12,7 +12,6 @@
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/stored_arguments.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
@@ -232,9 +231,8 @@ class QueueManager final : public QueueOperations {
     auto entry = found->find_queue(meant);
     if (!entry) return std::nullopt;
     QueueInfo info = queue_info(core_.registry, *entry);
-    info.argument_hints = ignored_argument_hints(core_, entry->identity(), *entry);
     lock.unlock();
-    std::ranges::move(argument_hints(info.arguments), std::back_inserter(info.argument_hints));
+    info.argument_hints = argument_hints(info.arguments);
     return info;
   }
 

@@ -11,7 +11,6 @@
 #include "broker/registry/in_force.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
@@ -28,11 +27,10 @@ namespace {
 constexpr std::string_view kRetryNoun = "retry settings";
 
 /// An export may hold an override that has lost its rule, so an import accepts one without effect.
-Result<void, PeerError> check_override(const Core& core, const QueueEntry& entry,
-                                       const RetryOverride& changes, bool is_import) {
+Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverride& changes,
+                                       bool is_import) {
   const QueueIdentity& identity = entry.identity();
   const std::string queue = queue_named(identity.name, identity.vhost);
-  if (auto allowed = check_format(core, retry_features(changes)); !allowed) return allowed;
   if (changes.dead_letter_queue == identity.name)
     return bad_request("dead_letter_queue: " + queue + " cannot be its own dead-letter queue");
   if (changes.dead_letter_queue && !changes.needs_retries()) return {};
@@ -52,7 +50,7 @@ Result<void, PeerError> check_override_target(const Core& core, const Login& log
   const std::shared_lock lock(core.registry.mutex);
   const auto entry = managed_queue(core, &login, Right::configure, vhost_name, queue, kRetryNoun);
   if (!entry) return entry.error();
-  if (auto valid = check_override(core, **entry, changes, false); !valid) return valid;
+  if (auto valid = check_override(**entry, changes, false); !valid) return valid;
   const std::string& target = *changes.dead_letter_queue;
   if ((*entry)->retry_override->dead_letter_queue == target) return {};
   const Vhost& vhost = *core.registry.find_vhost(vhost_name);
@@ -437,8 +435,7 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
                            const Answer<void>& answer) {
   const auto edit = [&](QueueEntry& entry, DefinitionBatch& batch) -> Result<void, PeerError> {
     if (changes) {
-      if (auto valid = check_override(core, entry, *changes, login == nullptr); !valid)
-        return valid;
+      if (auto valid = check_override(entry, *changes, login == nullptr); !valid) return valid;
     }
     const bool had_retries = has_retries(entry.identity(), entry, *entry.retry_override);
     core.registry.find_vhost(vhost)->set_override(entry, changes.value_or(RetryOverride()));

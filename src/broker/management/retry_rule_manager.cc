@@ -15,7 +15,6 @@
 #include "broker/policy/work_queues.h"
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
-#include "broker/stored/formats.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/broker/management/retry_rules.h"
@@ -75,7 +74,7 @@ RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const RetryRule
 void add_dead_letter_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name,
                             const RuleTarget& target, RuleEffect& out) {
   const DeadLetterWay way = dead_letter_way(entry, target);
-  if (target.rule == name && !target.queue.empty()) {
+  if (target.rule == name) {
     out.gives_target = way.source == "rule";
     out.has_own_exchange = way.source.empty();
   }
@@ -138,10 +137,10 @@ RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const Re
     out.stronger = other;
     return false;
   };
-  RuleTarget target = target_of(vhost, rule);
+  RuleTarget target = target_of(rule);
   if (const auto rival = dead_letter_rule(vhost, queue, rule.info.name);
       rival && (target.rule.empty() || !wins_over(rival)))
-    target = target_of(vhost, *rival);
+    target = target_of(*rival);
   const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
   const SharedRetryRule other = best_other(decides_retries);
   const bool wins_retries = decides_retries(rule) && wins_over(other);
@@ -293,17 +292,6 @@ class RetryRuleManager final : public RetryRuleOperations {
     return entry ? settings_in_effect(*vhost, core_.registry, *entry) : SettingNames();
   }
 
-  std::vector<RetryRuleInfo> older_protections(const Scope& scope) override {
-    if (!may_use_format(core_, feature::kProtectMark.format)) return {};
-    return gather<RetryRuleInfo>(core_, [&](RegistryReader& reader, auto& found) {
-      reader.each_vhost(scope, [&](const Vhost& vhost) {
-        reader.each(vhost.retry_rules, [&](const auto& named) {
-          if (is_older_protection(named.second->info)) found.push_back(named.second->info);
-        });
-      });
-    });
-  }
-
   Result<Protection, PeerError> plan_protection(const Login& login,
                                                 const ProtectRequest& request) override {
     auto plan = draft_protection(core_, request);
@@ -356,7 +344,6 @@ class RetryRuleManager final : public RetryRuleOperations {
     const RetryRuleInfo& info = rule.info;
     const auto& target = info.settings.dead_letter_queue;
     if (!target) return {};
-    if (auto allowed = check_format(core_, retry_features(info.settings)); !allowed) return allowed;
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(info.vhost);
     if (!vhost) return no_vhost(info.vhost);

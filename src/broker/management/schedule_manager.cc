@@ -8,7 +8,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/fair_share.h"
@@ -99,9 +98,6 @@ void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
     return answer(bad_request("the name of a schedule must have 1 to " +
                               std::to_string(kScheduleNameBytesMax) + " bytes"));
   }
-  Features used = schedule_features(spec);
-  if (request.paused.value_or(false)) used.push_back(feature::kSchedulePauses);
-  if (auto known = check_format(core_, used); !known) return answer(known.error());
   std::string header;
   if (auto way = route_turn(core_, spec, request.owner, now, 0, header); !way && !request.imported)
     return answer(way.error().code == 404 ? bad_request(way.error().text) : way.error());
@@ -148,8 +144,6 @@ void ScheduleManager::remove(std::string vhost, std::string name, Answer<void> a
 
 void ScheduleManager::set_paused(std::string vhost, std::string name, bool paused,
                                  Answer<void> answer) {
-  if (auto known = check_format(core_, {feature::kSchedulePauses}); paused && !known)
-    return answer(known.error());
   RegistryChange change(core_, answer);
   const auto schedule = schedule_in(core_.registry, vhost, name);
   if (!schedule) return change.refuse(PeerError::not_found("no " + named("schedule", name, vhost)));

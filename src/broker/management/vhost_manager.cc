@@ -11,7 +11,6 @@
 #include "broker/registry/removal.h"
 #include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/vhosts.h"
@@ -172,8 +171,6 @@ class VhostManager final : public VhostOperations {
       return answer(bad_request("default_queue_type: expected classic, quorum or stream, got '" +
                                 info.default_queue_type + "'"));
     }
-    if (auto allowed = check_format(core_, vhost_features(info)); !allowed)
-      return answer(allowed.error());
     RegistryChange change(core_, answer);
     if (core_.registry.reserved_vhost_names->contains(name)) {
       return core_.registry.reserved_vhost_names.changed().wait_for(name, [this, info, answer] {

@@ -5,7 +5,6 @@
 
 #include "broker/core.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/fair_share.h"
@@ -125,8 +124,6 @@ void Redrives::start(const Login& login, std::shared_ptr<QueueHandle> queue, Red
   }
   if (request.dry_run || request.discard)
     return count(std::move(queue), std::move(request), std::move(answer));
-  if (auto allowed = check_format(core_, redrive_features(request)); !allowed)
-    return answer(allowed.error());
   Entry entry;
   entry.info.vhost = queue->identity.vhost;
   entry.info.queue = queue->identity.name;

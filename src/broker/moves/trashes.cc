@@ -4,7 +4,6 @@
 
 #include "broker/core.h"
 #include "broker/moves/desk.h"
-#include "broker/stored/formats.h"
 #include "broker/vhost/holding.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/log.h"
@@ -20,14 +19,9 @@ constexpr uint32_t kCalmSweepMs = 1000, kBusySweepMs = 50, kTrashesPerSweepMs = 
 constexpr size_t kTrashesWithoutQueueMax = 1000;
 constexpr const char* kTooManyTrashes =
     "the trash keeps the messages of at most 1000 deleted queues";
-constexpr const char* kTrashNeedsUpgrade = "the trash needs tarrymqctl cluster finish-upgrade";
+constexpr uint32_t kFormatOfDuplicates = 16;
 // A message that is on its way into an empty trash, or a redrive out of it, is done long before.
 constexpr uint64_t kEmptyTrashMs = 60'000;
-
-bool uses_format(const Core& core, std::atomic<uint32_t>& known, const Feature& wanted) {
-  if (known < wanted.format && may_use_format(core, wanted.format)) known = wanted.format;
-  return known >= wanted.format;
-}
 
 QueueIdentity identity_of_part(QueueIdentity trash, TrashKind kind) {
   if (kind != TrashKind::dropped) trash.max_priority = kDuplicatesLane;
@@ -226,15 +220,13 @@ void Trashes::release(const Vhost& vhost, const QueueEntry& queue, DefinitionBat
   if (entry->id != queue.handle->id) by_id_.erase(queue.handle->id.value);
   entry->owner = nullptr;
   const bool is_stored = !entry->stored.empty();
-  if (!is_erased && queue.stored() && entry->messages() > 0 && outlives_queues()) {
+  if (!is_erased && queue.stored() && entry->messages() > 0) {
     set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue)));
     batch.puts.emplace_back(definition::trash_key(vhost.name, entry->identity.name), entry->stored);
     core_.failed_jobs.move(queue.handle->id, trash_id(entry->id), batch);
     entry->used_ms = core_.clock.wall_now().floor_ms();
   } else if (is_erased || !is_stored) {
-    if (!is_erased && queue.stored()) {
-      lose_all(*entry, kTrashNeedsUpgrade);
-    } else if (const uint64_t dropped = entry->count(TrashKind::dropped)) {
+    if (const uint64_t dropped = entry->count(TrashKind::dropped)) {
       log_for("broker")->warn("{} is deleted, and with it {} message(s) in its trash",
                               queue_named(entry->identity.name, vhost.name), dropped);
     }
@@ -274,16 +266,14 @@ void Trashes::erase(Entry& entry, DefinitionBatch& batch) {
 const char* Trashes::why_closed(TrashKind kind) {
   if (bounds_.bytes == 0 || (kind != TrashKind::dropped && !bounds_.keeps_discarded))
     return kTrashIsOff;
-  constexpr std::array kFeatures{feature::kTrash, feature::kDiscarded, feature::kDuplicates};
-  if (!uses_format(core_, format_, kFeatures.at(size_t(kind)))) return kTrashNeedsUpgrade;
+  if (kind == TrashKind::duplicate && !core_.may_use_format(kFormatOfDuplicates))
+    return "the trash needs tarrymqctl cluster finish-upgrade";
   Store& store = core_.store;
   if (store.refuses_appends() &&
       store.poll_free_bytes() < std::max(store.options().disk_free_min_bytes, kTrashRoomBytesMin))
     return "the disk is full";
   return nullptr;
 }
-
-bool Trashes::outlives_queues() { return uses_format(core_, format_, feature::kTrashWithoutQueue); }
 
 uint64_t Trashes::room_for(const QueueIdentity& queue, TrashKind kind) {
   const std::lock_guard lock(mutex_);

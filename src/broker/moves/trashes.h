@@ -71,7 +71,6 @@ class Trashes final : public TrashKeeper {
                const std::vector<QueueId>& directories, Origins& origins);
 
   const char* why_closed(TrashKind kind) override;
-  bool outlives_queues() override;
   uint64_t room_for(const QueueIdentity& queue, TrashKind kind) override;
   TrashBounds bounds_of(QueueId trash, uint8_t lane) override;
   void report(QueueId trash, uint8_t lane, const TrashReport& report) override;
@@ -114,7 +113,6 @@ class Trashes final : public TrashKeeper {
 
   Core& core_;
   const TrashBounds bounds_;
-  std::atomic<uint32_t> format_{0};  // that the cluster is known to use
 
   mutable std::mutex mutex_;  // guards the rest
   std::map<Name, Entry> entries_;

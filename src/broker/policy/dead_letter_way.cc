@@ -5,7 +5,6 @@
 #include "broker/policy/work_queues.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/line_ends.h"
-#include "tarrymq/runtime/rule_policy.h"
 
 namespace tarry {
 namespace {
@@ -15,38 +14,17 @@ const std::string* policy_text(const FieldTable& definition, std::string_view ke
   return value ? value->text() : nullptr;
 }
 
-/// Returns the exchange of a policy that stands for a rule's dead-letter queue, or else null.
-const std::string* rule_policy_exchange(std::string_view policy, const FieldTable& definition) {
-  if (!policy.starts_with(kRulePolicyPrefix)) return nullptr;
-  const std::string* exchange = policy_text(definition, "dead-letter-exchange");
-  return exchange && exchange->starts_with(kRuleExchangePrefix) ? exchange : nullptr;
-}
-
-const std::string* rule_policy_exchange(const Vhost& vhost, const RetryRule& rule) {
-  if (vhost.policies.empty()) return nullptr;
-  const auto policy = vhost.policies.find(std::string(kRulePolicyPrefix) + rule.info.name);
-  // A change of the policy reaches only the queues that its own pattern matches.
-  if (!policy || policy->info.pattern != rule.info.pattern) return nullptr;
-  return rule_policy_exchange(policy->info.name, policy->info.definition);
-}
-
 }  // namespace
 
-RuleTarget target_of(const Vhost& vhost, const RetryRule& rule) {
-  if (const auto& queue = rule.info.settings.dead_letter_queue)
-    return {rule.info.name, "", *queue, rule.info.protects};
-  const std::string* exchange = rule_policy_exchange(vhost, rule);
-  return exchange ? RuleTarget{rule.info.name, *exchange, ""} : RuleTarget();
-}
-
-bool has_target(const Vhost& vhost, const RetryRule& rule) {
-  return rule.info.settings.dead_letter_queue || rule_policy_exchange(vhost, rule) != nullptr;
+RuleTarget target_of(const RetryRule& rule) {
+  if (!gives_target(rule)) return {};
+  return {rule.info.name, *rule.info.settings.dead_letter_queue, rule.info.protects};
 }
 
 SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
                                  std::string_view except) {
   return vhost.retry_rules.winner(queue.name, [&](const RetryRule& rule) {
-    return rule.info.name != except && rule.admits(queue) && has_target(vhost, rule);
+    return rule.info.name != except && rule.admits(queue) && gives_target(rule);
   });
 }
 
@@ -57,13 +35,11 @@ DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule
   const DeadLetterWay own{
       exchange ? &*exchange : policy_text(entry.definition, "dead-letter-exchange"),
       key ? &*key : policy_text(entry.definition, "dead-letter-routing-key")};
-  if (exchange || (own.exchange && !rule_policy_exchange(*entry.policy, entry.definition)))
-    return own;
+  if (own.exchange) return own;
   if (const auto& queue = entry.retry_override->dead_letter_queue)
     return {&default_exchange, &*queue, "override"};
   if (!of_rule.queue.empty()) return {&default_exchange, &of_rule.queue, "rule"};
-  if (own.exchange || of_rule.exchange.empty()) return own;
-  return {&of_rule.exchange, nullptr, "rule"};
+  return own;
 }
 
 std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way) {
@@ -115,7 +91,7 @@ std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_
     const bool wins =
         proposed && proposed->covers(ruled) && (!other || outranks(*proposed, *other));
     const RetryRule* rule = wins ? proposed : other.get();
-    const RuleTarget target = rule ? target_of(vhost, *rule) : RuleTarget();
+    const RuleTarget target = rule ? target_of(*rule) : RuleTarget();
     std::string next = entry ? dead_letter_way(*entry, target).queue() : target.queue;
     if (next == goal) return queue;
     queue = std::move(next);

@@ -21,8 +21,7 @@ struct DeadLetterWay {
 };
 
 /// Returns where this rule sends dead letters. The result is empty if it does not say.
-RuleTarget target_of(const Vhost& vhost, const RetryRule& rule);
-bool has_target(const Vhost& vhost, const RetryRule& rule);
+RuleTarget target_of(const RetryRule& rule);
 /// Returns the rule that wins for this queue among those with a target, or null. The rule with the
 /// name `except` takes no part.
 SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,

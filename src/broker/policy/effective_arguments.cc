@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "broker/stored/flow_format.h"
 #include "broker/vhost/declare.h"
 #include "tarrymq/queue/setting_table.h"
 
@@ -44,10 +43,8 @@ std::vector<std::string_view> effective_arguments(const QueueEntry& entry,
                                                   const QueueSettings& effective) {
   using namespace argument_effects;
   std::vector<std::string_view> names;
-  const bool ignores_some = entry.ignores_some_arguments();
-  const FieldTable heeded = ignores_some ? heeded_arguments(entry) : FieldTable();
   const auto rows = queue_arguments();
-  for (const auto& [name, value] : (ignores_some ? heeded : entry.arguments).entries) {
+  for (const auto& [name, value] : entry.arguments.entries) {
     const auto row = std::ranges::find(rows, name, &QueueArgument::name);
     if (row != rows.end() && is_heeded(*row, entry) && !is_replaced_by_policy(*row, value, entry) &&
         !is_replaced_by_override(*row, entry, effective.retry_enabled))

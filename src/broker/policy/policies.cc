@@ -121,12 +121,8 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
     return bad_request("definition: expected at least one setting, got none");
   for (auto& [key, value] : info.definition.entries) {
     respell_argument("x-" + key, value);
-    const auto complaint = complaint_about(key, value, operator_policy);
-    if (!complaint) continue;
-    const QueueArgument* row = find_policy_key(key, operator_policy);
-    if (!was_stored || !row || !row->is_only_for_streams()) return bad_request(*complaint);
-    log_for("broker")->warn("a key of {} has no effect: {}", named("policy", info.name, info.vhost),
-                            *complaint);
+    if (auto complaint = complaint_about(key, value, operator_policy))
+      return bad_request(*complaint);
   }
   if (auto complaint = complaint_about_federation(info, source)) return bad_request(*complaint);
   return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});

@@ -129,9 +129,7 @@ bool ArgumentValues::include(const FieldValue& value) const {
   if (type == Type::integer) return value.integer() >= min && value.integer() <= max;
   if (type == Type::boolean) return value.boolean().has_value();
   if (type == Type::word) return value.text() && std::ranges::count(words, *value.text()) > 0;
-  // New values have been respelled. An old policy's 7d had no effect, and must not begin to trim.
-  if (type == Type::age)
-    return value.text() && parse_stream_age(*value.text()) && !value.text()->ends_with('d');
+  if (type == Type::age) return value.text() && parse_stream_age(*value.text());
   return type == Type::any || value.text();
 }
 

@@ -76,7 +76,7 @@ const QueueArgument* find_queue_argument(std::string_view name);
 const QueueArgument* find_policy_key(std::string_view key, bool of_operator);
 
 /// Turns a stream's age such as 7d into 7D in arguments or a policy, before they are compared or
-/// stored. RabbitMQ and older releases read only the capital.
+/// stored. RabbitMQ reads only the capital.
 void respell_stream_age(FieldTable& table, std::string_view key);
 
 }  // namespace tarry

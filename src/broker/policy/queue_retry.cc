@@ -15,8 +15,6 @@ std::string_view declared_retry_type(const QueueEntry& entry) {
 
 RetryOverride declared_retry_settings(const QueueEntry& entry) {
   RetryOverride out = retry_override_of(entry.arguments, &SettingKey::argument);
-  // The queue may ignore a list that an older release stored.
-  out.delays = entry.declared->retry.delays;
   if (out.limit != kNoDeliveryLimit) out.limit = entry.declared->delivery_limit;
   return out;
 }

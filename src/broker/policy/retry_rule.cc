@@ -38,12 +38,6 @@ bool RetryRule::admits(const RuledQueue& queue) const {
   return info.apply_to != (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues");
 }
 
-/// Even `--off suspects` leaves that setting in the rule.
-bool is_older_protection(const RetryRuleInfo& rule) {
-  return !rule.protects && rule.settings.has_first_delay() && rule.flow.find("isolate_suspects") &&
-         (rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
-}
-
 Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info, Pattern::Source source) {
   if (info.name.empty() || info.name.size() > kNameBytesMax)
     return bad_request("the name of a retry rule must be 1 to 255 bytes long");

@@ -56,17 +56,14 @@ inline bool gives_flow(const RetryRule& rule) { return !rule.info.flow.empty(); 
 inline bool gives_retries(const RetryRule& rule) {
   return rule.info.settings.has_first_delay() && !rule.info.settings.disables();
 }
-
-/// Says whether `protect` of 0.16 or earlier seems to have written the rule.
-bool is_older_protection(const RetryRuleInfo& rule);
-inline bool is_from_protect(const RetryRule& rule) {
-  return rule.info.protects || is_older_protection(rule.info);
+inline bool gives_target(const RetryRule& rule) {
+  return rule.info.settings.dead_letter_queue.has_value();
 }
+inline bool is_from_protect(const RetryRule& rule) { return rule.info.protects; }
 
-/// Where a rule sends dead letters: to its queue, or else to the exchange of the policy that stands
-/// for one (runtime/rule_policy.h).
+/// The queue to which a rule sends dead letters.
 struct RuleTarget {
-  std::string rule, exchange, queue;
+  std::string rule, queue;
   bool takes_only_failures = false;  // The rule protects.
   friend bool operator==(const RuleTarget&, const RuleTarget&) = default;
 };

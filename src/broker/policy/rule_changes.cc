@@ -7,7 +7,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/formats.h"
 #include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/throttled_log.h"
@@ -76,9 +75,7 @@ void delete_rule(Core& core, RuleKind kind, std::string_view noun, const std::st
     return answer_already_deleted(core, key, answer,
                                   PeerError::not_found("no " + named(noun, name, vhost_name)));
   }
-  DefinitionBatch batch{{}, {key}};
-  if constexpr (std::is_same_v<RuleKind, PolicyKind>) StoredTtls::put_mark(batch);
-  core.commit(lock, std::move(batch));
+  core.commit(lock, {{}, {key}});
   spread_rules(core, {std::move(vhost), {erased->pattern}}, std::move(answer));
 }
 
@@ -133,7 +130,6 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
   respell_stream_age(info.definition, "max-age");
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
-  if (auto allowed = check_format(core, policy_features(info)); !allowed) return allowed.error();
   auto policy = refuse_if_slow(core, check_policy(std::move(info), for_operators));
   // A usual policy is still taken, because it may be what an operator needs to free memory.
   if (policy && (*policy)->pattern.is_large() && !definitions_may_grow())
@@ -144,7 +140,6 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
   const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
-  if (auto allowed = check_format(core, rule_features(info)); !allowed) return allowed.error();
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
   if (rule && !present && !definitions_may_grow())
     return no_memory_for(named("retry rule", (*rule)->info.name, (*rule)->info.vhost));
@@ -159,7 +154,6 @@ Result<ChangedRules, PeerError> store_rules(Core& core, const std::string& vhost
   DefinitionBatch batch;
   put_in_vhost(PolicyKind{false}, rules.policies, changed, batch);
   put_in_vhost(PolicyKind{true}, rules.operator_policies, changed, batch);
-  if (!batch.empty()) StoredTtls::put_mark(batch);
   for (const SharedRetryRule& rule : rules.retry_rules) log_lost_target(*changed.vhost, rule->info);
   put_in_vhost(RetryRuleKind{}, rules.retry_rules, changed, batch);
   core.commit(lock, std::move(batch));

@@ -14,15 +14,11 @@ ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue, const Rule
     });
     return put && (!kept || outranks(*put, *kept)) ? put : kept;
   };
-  ChosenRules out{winner(decides_retries), winner(gives_flow),
-                  winner([&](const RetryRule& one) { return has_target(vhost, one); }),
-                  winner(is_from_protect)};
-  // What a rule of `protect` lacks has been turned off, so no weaker one may supply it.
-  if (out.protection && !out.protection->info.protects) out.protection = nullptr;
-  return out;
+  return {winner(decides_retries), winner(gives_flow), winner(gives_target),
+          winner(is_from_protect)};
 }
 
-bool give_rules(const Vhost& vhost, ChosenRules rules, QueueEntry& entry) {
+bool give_rules(ChosenRules rules, QueueEntry& entry) {
   const bool has_new_flow =
       rules.flow != entry.flow().rule || rules.protection != entry.flow().protection;
   if (has_new_flow) {
@@ -30,7 +26,7 @@ bool give_rules(const Vhost& vhost, ChosenRules rules, QueueEntry& entry) {
     flow.rule = std::move(rules.flow);
     flow.protection = std::move(rules.protection);
   }
-  RuleTarget target = rules.letters ? target_of(vhost, *rules.letters) : RuleTarget();
+  RuleTarget target = rules.letters ? target_of(*rules.letters) : RuleTarget();
   if (rules.retries == entry.retry_rule && target == *entry.rule_target) return has_new_flow;
   entry.retry_rule = std::move(rules.retries);
   entry.rule_target = SharedValue(std::move(target));
@@ -38,8 +34,7 @@ bool give_rules(const Vhost& vhost, ChosenRules rules, QueueEntry& entry) {
   return true;
 }
 
-void try_rules(const Vhost& vhost, const QueueEntry& entry, const ChosenRules& rules,
-               QueueEntry& trial) {
+void try_rules(const QueueEntry& entry, const ChosenRules& rules, QueueEntry& trial) {
   trial.handle = entry.handle;
   trial.arguments = entry.arguments;
   trial.declared = entry.declared;
@@ -50,7 +45,7 @@ void try_rules(const Vhost& vhost, const QueueEntry& entry, const ChosenRules& r
   trial.sources.get() = entry.sources.view();
   trial.changed_flow().declared = entry.flow().declared;
   trial.changed_flow().changes = entry.flow().changes;
-  give_rules(vhost, rules, trial);
+  give_rules(rules, trial);
 }
 
 }  // namespace tarry

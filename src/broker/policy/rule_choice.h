@@ -25,9 +25,8 @@ ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
                          const RuleChange* change = nullptr);
 
 /// Gives these rules to the entry. Returns false if it had them already.
-bool give_rules(const Vhost& vhost, ChosenRules rules, QueueEntry& entry);
+bool give_rules(ChosenRules rules, QueueEntry& entry);
 /// Makes the new entry `trial` a copy of `entry` with other rules, to see what they would do.
-void try_rules(const Vhost& vhost, const QueueEntry& entry, const ChosenRules& rules,
-               QueueEntry& trial);
+void try_rules(const QueueEntry& entry, const ChosenRules& rules, QueueEntry& trial);
 
 }  // namespace tarry

@@ -152,22 +152,20 @@ bool respell_argument(std::string_view argument, FieldValue& value) {
 
 bool respell_arguments(FieldTable& arguments) {
   bool changed = false;
-  for (auto& [name, value] : arguments.entries) changed |= respell_argument(name, value);
+  for (auto& [name, value] : arguments.entries) {
+    FieldValue stored = value;
+    // A list or a rate stays as it was written, because tools compare it with their own text.
+    if (!respell_argument(name, stored) || (stored.text() && value.text())) continue;
+    value = std::move(stored);
+    changed = true;
+  }
   return changed;
 }
 
 bool is_same_setting(std::string_view argument, FieldValue a, FieldValue b) {
-  const SettingKey* key = setting_of_argument(argument);
-  if (!key) return false;
-  for (FieldValue* value : {&a, &b}) {
-    respell_argument(argument, *value);
-    const std::string text = value->to_text();
-    if (key->values.type == ValueRange::Type::rate) {
-      if (const auto rate = parse_rate(text)) *value = FieldValue::text(rate_text(*rate));
-    } else if (key->values.type == ValueRange::Type::delays) {
-      if (const auto list = parse_delays(text)) *value = FieldValue::text(delays_text(*list));
-    }
-  }
+  if (!setting_of_argument(argument)) return false;
+  respell_argument(argument, a);
+  respell_argument(argument, b);
   return a.equivalent(b);
 }
 

@@ -74,7 +74,7 @@ void QueueFlow::set_exceptions(GroupExceptions all) {
 }
 
 const std::string* QueueEntry::stream_source() const {
-  const FieldValue* source = ignores_stream_source ? nullptr : arguments.find(kStreamSource);
+  const FieldValue* source = arguments.find(kStreamSource);
   return source ? source->text() : nullptr;
 }
 
@@ -359,8 +359,8 @@ bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& ident
                                   QueueEntry& entry) {
   vhost.mutex.check_exclusive();
   if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
-  if (vhost.retry_rules.empty()) return give_rules(vhost, {}, entry);
-  return give_rules(vhost, choose_rules(vhost, ruled_queue(identity, entry)), entry);
+  if (vhost.retry_rules.empty()) return give_rules({}, entry);
+  return give_rules(choose_rules(vhost, ruled_queue(identity, entry)), entry);
 }
 
 void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {

@@ -64,16 +64,10 @@ struct QueueFlow {
 struct QueueEntry {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
-  bool ignores_flow_arguments = false;  // An older release stored them (stored_arguments.h).
-  bool ignores_stream_source = false;   // The same is true of x-stream-source.
-  bool ignores_id_arguments = false;    // It is also true of those for job ids.
-  bool has_older_arguments = false;     // They were stored without the mark of format 12.
-  bool has_older_override = false;      // The same is true of the flow override.
   bool is_older_than_stream = false;    // So that stream feeds it from its first message.
   uint32_t position = 0;         // in Vhost::queue_index
   uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
-  /// As declared. These two and the flags above change only while ignores_some_arguments().
-  FieldTable arguments;
+  FieldTable arguments;            // as declared; they never change
   SharedValue<QueueSettings> declared;        // by the arguments alone
   SharedValue<RetryOverride> retry_override;  // retry-spec 36
   SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
@@ -92,10 +86,6 @@ struct QueueEntry {
   const QueueIdentity& identity() const { return handle->identity; }
   /// Returns the name of the stream that feeds the queue, or null.
   const std::string* stream_source() const;
-  bool ignores_some_arguments() const {
-    return ignores_flow_arguments || ignores_stream_source || ignores_id_arguments ||
-           has_older_arguments;
-  }
   const QueueFlow& flow() const;
   QueueFlow& changed_flow();
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk

@@ -4,8 +4,7 @@
 #include <array>
 #include <initializer_list>
 
-#include "broker/stored/flow_format.h"
-#include "broker/stored/older_spelling.h"
+#include "broker/policy/queue_arguments.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/whole_number.h"
@@ -21,7 +20,7 @@ bool is_stored_point(const FieldValue& value) {
 
 bool are_flow_values(const FieldValue& value) {
   const auto checked = read_settings(kFlowRows, *value.table(), &SettingKey::name);
-  return checked && *checked == *value.table();
+  return checked && checked->entries.size() == value.table()->entries.size();
 }
 
 /// `names` are in alphabetical order.
@@ -53,6 +52,9 @@ void visit_retry_settings(const Field& field, RetryOverride& settings, Visitor& 
   });
 }
 
+/// Only the migration reads such a field.
+void visit_mark(const char* name, bool is_set, Visitor& visit) { visit({name, is_set}, is_set); }
+
 template <class T>
 void visit_nested(Field field, std::optional<T>& member, void (*its_fields)(T&, Visitor&),
                   Visitor& visit) {
@@ -81,8 +83,7 @@ const Row* row_with(const Row (&rows)[kRows], Value Row::*column,
 // -- The fields of each kind
 
 void fields(VhostInfo& vhost, Visitor& visit) {
-  // `tracing` is stored among the tags, because older releases refuse an unknown field.
-  constexpr std::string_view kTracingTag = "tarry-tracing";
+  constexpr std::string_view kTracingTag = "tarry-tracing";  // `tracing` has no field.
   visit.key({&vhost.name});
   visit("description", vhost.description);
   if (vhost.tracing) vhost.tags.emplace_back(kTracingTag);
@@ -125,20 +126,20 @@ void fields(StoredQueue& queue, Visitor& visit) {
   visit.key({nullptr, &queue.declare.name});
   visit("id", queue.id.value);
   visit("auto_delete", queue.declare.auto_delete);
-  spell_for_older_releases(queue.declare.arguments);
+  const FieldTable& arguments = queue.declare.arguments;
   visit("arguments", queue.declare.arguments);
-  spell_as_declared(queue.declare.arguments);
-  // A release of format 3 would apply only the limit of an override on a queue that was declared
-  // without retries. It refuses a field that it does not know instead.
   RetryOverride& changes = queue.retry_override;
-  visit_retry_settings({"retry_override", !changes.empty() && !queue.adds_retries}, changes, visit);
-  visit_retry_settings({"added_retries", !changes.empty() && queue.adds_retries}, changes, visit);
-  // These four fields make an older release refuse the queue, whose settings it would misread.
-  visit({"flow_arguments", queue.heeds_flow_arguments}, queue.heeds_flow_arguments);
-  visit({"stream_source", queue.heeds_stream_source}, queue.heeds_stream_source);
-  visit({"job_arguments", queue.has_job_arguments}, queue.has_job_arguments);
-  visit({"job_ids", queue.heeds_id_arguments}, queue.heeds_id_arguments);
-  visit({"job_override", queue.has_job_override}, queue.has_job_override);
+  visit_retry_settings({"retry_override", !changes.empty()}, changes, visit);
+  visit_retry_settings({"added_retries", false}, changes, visit);
+  // The format has a mark for each kind of argument that counts (FORMAT_ROCKSDB.md).
+  const bool has_settings = std::ranges::any_of(arguments.entries, [](const auto& one) {
+    return one.first == kRetryDelaysArgument ||
+           find_setting(kFlowRows, one.first, &SettingKey::argument);
+  });
+  for (const char* name : {"flow_arguments", "job_arguments", "job_ids"})
+    visit_mark(name, has_settings, visit);
+  visit_mark("stream_source", arguments.find(kStreamSource) != nullptr, visit);
+  visit_mark("job_override", false, visit);
   visit({"flow_override", !queue.flow_override.empty(), are_flow_values}, queue.flow_override);
   Pause pause = queue.pause.value_or(Pause());
   visit({"pause_note", queue.pause.has_value()}, pause.note);
@@ -194,9 +195,7 @@ void fields(RetryRuleInfo& rule, Visitor& visit) {
   visit({"apply_to", rule.apply_to != "queues"}, rule.apply_to);
   visit({"flow", !rule.flow.empty(), are_flow_values}, rule.flow);
   visit({"except", !rule.except.empty()}, rule.except);
-  // An older release would take a list of sources for the name of one header.
-  bool has_job_settings = needs_job_format(rule.flow);
-  visit({"job_settings", has_job_settings}, has_job_settings);
+  visit_mark("job_settings", false, visit);
   visit({"protects", rule.protects}, rule.protects);
 }
 
@@ -213,11 +212,11 @@ void fields(LinkRecord& link, Visitor& visit) {
   visit("started_ms", link.started_ms);
   visit("remaining", link.remaining);
   visit({"held", link.held}, link.held);
-  visit_nested({"bookmark", link.stores_place}, link.bookmark, fields, visit);
+  visit_nested("bookmark", link.bookmark, fields, visit);
   std::vector<std::string> names;
   for (const LinkPlace& old : link.old_bindings)
     names.insert(names.end(), {*old.exchange, *old.key});
-  if (!visit({"old_bindings", link.stores_place && !names.empty()}, names)) return;
+  if (!visit({"old_bindings", !names.empty()}, names)) return;
   for (size_t i = 0; i + 1 < names.size(); i += 2)
     link.old_bindings.push_back({{}, names[i], names[i + 1]});
 }
@@ -474,14 +473,7 @@ static StoredQueue stored_queue_of(const QueueEntry& entry) {
   queue.declare.auto_delete = entry.identity().auto_delete;
   queue.declare.arguments = entry.arguments;
   queue.retry_override = *entry.retry_override;
-  queue.adds_retries = !entry.declared->retry_enabled;
-  queue.heeds_flow_arguments = !entry.ignores_flow_arguments && needs_flow_format(entry.arguments);
-  queue.heeds_stream_source = entry.stream_source() != nullptr;
-  queue.heeds_id_arguments = !entry.ignores_id_arguments && has_id_arguments(entry.arguments);
   queue.flow_override = entry.flow().changes;
-  queue.has_job_arguments =
-      !entry.has_older_arguments && arguments_need_job_format(entry.arguments);
-  queue.has_job_override = !entry.has_older_override && needs_job_format(queue.flow_override);
   queue.pause = entry.flow().pause;
   return queue;
 }
@@ -502,28 +494,12 @@ void put_queue(const QueueEntry& entry, DefinitionBatch& batch) {
                           queue_value(entry));
 }
 
-FieldTable later_terms(const MessageFilter& filter) {
-  FieldTable later;
-  for (auto& [key, value] : filter.terms()) {
-    if (key != "queue" && key != "reason" && key != "header" && key != "value")
-      later.entries.emplace_back(key, FieldValue::text(std::move(value)));
-  }
-  return later;
-}
-
 std::string redrive_value(const StoredRedrive& redrive) {
-  RedriveRecord record{redrive.info, redrive.queue, {}, later_terms(redrive.info.request.filter)};
-  RedriveInfo& info = record.info;
+  RedriveRecord record{redrive.info, redrive.queue};
   if (redrive.plan) record.plan = redrive.plan->text();
-  // An older release would refuse to start for as long as an ended redrive is listed with these.
-  if (info.state != "running" && !std::exchange(record.more_terms, {}).empty())
-    info.reason += "; the filter had more conditions, which are in the audit record";
-  if (info.state != "running" && info.request.replay) {
-    const auto& exchange = info.request.replay->exchange;
-    info.reason += "; it was a replay" + (exchange ? " to exchange '" + *exchange + "'" : "") +
-                   ", whose range is in the audit record";
-    info.request.replay.reset();
-    record.plan.reset();
+  for (auto& [key, value] : redrive.info.request.filter.terms()) {
+    if (key != "queue" && key != "reason" && key != "header" && key != "value")
+      record.more_terms.entries.emplace_back(key, FieldValue::text(std::move(value)));
   }
   return value_of(std::move(record));
 }
@@ -582,7 +558,7 @@ Result<StoredRedrive, std::string> redrive_from(const std::string& id, FieldTabl
   if (!later) return "the redrive " + id + " has a filter that cannot be read: " + later.error();
   MessageFilter& filter = record.info.request.filter;
   const MessageFilter first = std::exchange(filter, *later);
-  // Earlier releases stored "" for a condition that was not set, and had no limit of length.
+  // These three may be "" if they are not set, and may be longer than parse() allows.
   for (const auto text : {&MessageFilter::queue, &MessageFilter::reason, &MessageFilter::header}) {
     if (!(first.*text).value_or("").empty()) filter.*text = first.*text;
   }

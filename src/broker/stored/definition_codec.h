@@ -88,9 +88,6 @@ struct StoredQueue {
   QueueId id;
   QueueDeclare declare{.name = "", .durable = true, .arguments = {}};
   RetryOverride retry_override;
-  bool adds_retries = false;  // It was declared without them. Only the writing needs this.
-  bool heeds_flow_arguments = false, heeds_stream_source = false, heeds_id_arguments = false;
-  bool has_job_arguments = false, has_job_override = false;  // They need format 12.
   FlowValues flow_override;
   std::optional<Pause> pause;
 };
@@ -146,8 +143,6 @@ void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
 std::string redrive_value(const StoredRedrive& redrive);
 /// The error says what is wrong with it.
 Result<StoredRedrive, std::string> redrive_from(const std::string& id, FieldTable table);
-/// Returns the conditions that came with storage format 7, which have no fields of their own.
-FieldTable later_terms(const MessageFilter& filter);
 
 }  // namespace definition
 }  // namespace tarry

@@ -5,6 +5,7 @@
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/stored/definition_codec.h"
+#include "broker/stored/migrate.h"
 
 namespace tarry {
 
@@ -14,6 +15,7 @@ void make_first_definitions(Core& core) {
   auto vhost = registry.add_vhost(options.default_vhost);
   vhost->about.description = "Default virtual host";
   DefinitionBatch batch;
+  put_migration_mark(batch);
   batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::value_of(vhost->about));
   if (!options.default_user.empty()) {
     UserInfo user;

@@ -28,10 +28,10 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
 }
 
 void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
-                            const QueueEntry& entry, DefinitionBatch& batch) {
+                            const QueueEntry& entry) {
   core.failed_jobs.note_queue(id);
   core.trashes->stored_deletions().note_queue(id, identity);
-  core.ttls.note_queue(core.registry, id, identity, entry, batch);
+  core.ttls.note_queue(core.registry, id, identity, entry);
 }
 
 void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch) {

@@ -13,7 +13,7 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
                               const FieldTable& table);
 /// Keeps those of a queue that comes back.
 void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
-                            const QueueEntry& entry, DefinitionBatch& batch);
+                            const QueueEntry& entry);
 void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch);
 
 }  // namespace tarry

@@ -16,13 +16,15 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/first_definitions.h"
 #include "broker/stored/hidden_parameters.h"
-#include "broker/stored/stored_arguments.h"
+#include "broker/stored/migrate.h"
 #include "broker/stored/stored_patterns.h"
 #include "broker/stored/stored_trashes.h"
 #include "broker/stored/stream_places.h"
 #include "broker/stored/thread_heap.h"
+#include "broker/vhost/declare.h"
 #include "broker/vhost/feeds.h"
 #include "broker/vhost/holding.h"
+#include "broker/vhost/misspelt_arguments.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
@@ -78,6 +80,7 @@ class Recovery {
       make_first_definitions(core_);
       return {};
     }
+    cleanup_ = migrate(everything);
     // Queues come last, because they need their vhosts and policies.
     std::vector<const RawDefinition*> queues;
     for (const RawDefinition& one : everything) {
@@ -98,7 +101,7 @@ class Recovery {
     for (const Returning& r : returning_) places_.note_queue(r.id, *r.identity, *r.entry);
     places_.erase_unused(*core_.redrives, cleanup_);
     for (const Returning& r : returning_)
-      keep_hidden_parameters(core_, r.id, *r.identity, *r.entry, cleanup_);
+      keep_hidden_parameters(core_, r.id, *r.identity, *r.entry);
     for (const auto& trash : trashes_.all()) core_.failed_jobs.note_queue(trash_id(trash.id));
     erase_unused_hidden_parameters(core_, cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
@@ -152,7 +155,7 @@ class Recovery {
   StoredPlaces places_;
   /// The vhosts and names of the exchanges that had bindings to deleted destinations.
   std::set<std::pair<std::string, std::string>> unbound_;
-  DefinitionBatch cleanup_;  // It finishes the deletions that a crash or stop has interrupted.
+  DefinitionBatch cleanup_;  // It stores the migration, and finishes interrupted deletions.
   std::map<Origin, std::vector<QueueId>> holders_;
   std::unordered_map<QueueId, std::shared_ptr<QueueHandle>> handles_;
 };
@@ -240,13 +243,6 @@ Result<void, std::string> Recovery::make_names() {
       keep_if_invalid_pattern(policy, info, operators ? "operator policy" : "policy");
       if (!policy)
         return "policy '" + s.parts[1] + "' in vhost '" + s.parts[0] + "': " + policy.error().text;
-      if ((*policy)->info.pattern.empty()) {
-        // Early releases applied it to nothing, so this line explains what an upgrade changed.
-        log_for("broker")->warn(
-            "{} '{}' in vhost '{}' has an empty pattern and applies to every name; write .* if "
-            "that is intended",
-            operators ? "operator policy" : "policy", s.parts[1], s.parts[0]);
-      }
       (operators ? vhost->operator_policies : vhost->policies).put(*policy);
     }
   }
@@ -255,7 +251,6 @@ Result<void, std::string> Recovery::make_names() {
     auto vhost = registry.find_vhost(s.parts[0]);
     if (!vhost) continue;
     auto d = object_from<ExchangeDeclare>(s.parts, s.table);
-    saturate_amounts(d.arguments);
     auto type = exchange_type_of(d.type);
     if (!type) return "exchange '" + d.name + "' has the unknown type '" + d.type + "'";
     auto exchange = Exchange::create(
@@ -332,13 +327,12 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
            " has the id of a trash, because an older version made a cluster from the data of a "
            "newer one; run that version, and use tarrymqctl move_from on a new cluster";
   }
-  auto entry = std::make_shared<QueueEntry>();
-  auto checked = check_stored_queue(vhost->name, stored, *entry);
-  if (!checked)
-    return "queue '" + name + "' in vhost '" + vhost->name + "': " + checked.error().text;
-  log_stored_arguments(core_, checked->identity, *entry);
+  auto checked = check_queue(vhost->name, stored.declare, RetriesFrom::anywhere);
+  if (!checked) return queue_named(name, vhost->name) + ": " + checked.error().text;
+  log_argument_hints(vhost->name, name, stored.declare.arguments);
   r = {vhost, stored.id, std::make_unique<QueueIdentity>(std::move(checked->identity)),
-       std::move(entry)};
+       std::make_shared<QueueEntry>()};
+  r.entry->arguments = std::move(stored.declare.arguments);
   r.entry->durable = true;
   r.entry->declared = SharedValue(std::move(checked->settings));
   if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);

@@ -10,12 +10,6 @@
 namespace tarry {
 namespace {
 
-constexpr std::string_view kTtlMark = "mark";
-
-std::string ttls_key(std::string_view name) {
-  return definition::parameter_key(StoredTtls::kComponent, "", name);
-}
-
 /// Returns nothing unless a policy gives the queue another TTL than its declaration.
 std::optional<uint64_t> ttl_by_policy(const Registry& registry, const QueueIdentity& identity,
                                       const QueueEntry& entry) {
@@ -26,17 +20,15 @@ std::optional<uint64_t> ttl_by_policy(const Registry& registry, const QueueIdent
 
 }  // namespace
 
-std::string StoredTtls::key_of(QueueId queue) { return ttls_key(std::to_string(queue.value)); }
+std::string StoredTtls::key_of(QueueId queue) {
+  return definition::parameter_key(kComponent, "", std::to_string(queue.value));
+}
 
 void StoredTtls::put(QueueId queue, const TtlHistory& ttls, DefinitionBatch& batch) {
   std::string text = std::to_string(ttls.ttl_ms);
   for (const auto& [below_segment, ttl_ms] : ttls.earlier)
     text += " " + std::to_string(below_segment) + " " + std::to_string(ttl_ms);
   batch.puts.emplace_back(key_of(queue), definition::value_of(ParameterInfo{"", "", "", text}));
-}
-
-void StoredTtls::put_mark(DefinitionBatch& batch) {
-  batch.puts.emplace_back(ttls_key(kTtlMark), definition::value_of(ParameterInfo{"", "", "", "1"}));
 }
 
 void StoredTtls::put_first(const Registry& registry, const QueueEntry& entry,
@@ -46,10 +38,6 @@ void StoredTtls::put_first(const Registry& registry, const QueueEntry& entry,
 }
 
 bool StoredTtls::restore(std::string_view name, const std::string& value) {
-  if (name == kTtlMark) {
-    has_mark_ = true;
-    return true;
-  }
   const auto queue = whole_number<uint64_t>(name);
   auto ttls = parse(value);
   if (!queue || !ttls) return false;
@@ -67,15 +55,10 @@ std::optional<TtlHistory> StoredTtls::parse(const std::string& value) {
 }
 
 void StoredTtls::note_queue(const Registry& registry, QueueId id, const QueueIdentity& identity,
-                            const QueueEntry& entry, DefinitionBatch& batch) {
+                            const QueueEntry& entry) {
   if (by_queue_.insert(unused_.extract(id.value)).inserted) return;
-  const auto ttl_ms = ttl_by_policy(registry, identity, entry);
-  if (!ttl_ms) return;
-  if (has_mark_) {
+  if (ttl_by_policy(registry, identity, entry))
     by_queue_[id.value] = {entry.declared->message_ttl_ms.value_or(UINT64_MAX)};
-    return;
-  }
-  put(id, {*ttl_ms}, batch);
 }
 
 void StoredTtls::erase_unused(DefinitionBatch& batch) {

@@ -40,7 +40,7 @@ Result<void, PeerError> check_foreign_arguments(const std::string& vhost,
                                                 const QueueDeclare& declare);
 
 /// Returns 406 if a new stream has a bad initial offset. That argument has no row in the table,
-/// because older releases took any value for any queue, and did not compare it.
+/// because a repeated declaration need not have the same value.
 Result<void, PeerError> check_initial_offset(const std::string& vhost, const QueueDeclare& declare);
 
 /// What there is of a queue, for comparing with a new declaration of it.

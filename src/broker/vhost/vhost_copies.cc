@@ -4,7 +4,6 @@
 
 #include "broker/policy/dead_letter_way.h"
 #include "broker/vhost/vhost_face.h"
-#include "tarrymq/runtime/rule_policy.h"
 
 namespace tarry {
 namespace {
@@ -18,9 +17,8 @@ bool letters_may_reach(const Vhost& vhost, std::string from, const std::string& 
     if (!entry) return false;
     const DeadLetterWay way = dead_letter_way(*entry);
     if (!way.exchange) return false;
-    const bool of_old_rule = way.exchange->starts_with(kRuleExchangePrefix);
-    if (way.source.empty() && !of_old_rule) return true;
-    from = of_old_rule ? way.exchange->substr(kRuleExchangePrefix.size()) : way.queue();
+    if (way.source.empty()) return true;
+    from = way.queue();
     if (from == goal) return true;
   }
   return false;

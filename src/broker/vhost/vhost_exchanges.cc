@@ -98,7 +98,6 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
   if (!type)
     return refuse(PeerError::precondition_failed("unknown exchange type '" + declare.type + "'"));
   if (existing) {
-    saturate_amounts(declare.arguments, &existing->spec().arguments);
     if (auto same = check_equivalent(name(), declare, existing->spec()); !same)
       return refuse(same.error());
     // It may have been declared a moment ago, and be still on its way to the disk.

@@ -7,9 +7,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/flow_format.h"
-#include "broker/stored/formats.h"
-#include "broker/stored/stored_arguments.h"
 #include "broker/success.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
@@ -55,13 +52,12 @@ void log_unused_initial_offset(const QueueEntry& entry) {
            entry.identity().vhost);
 }
 
-Result<CheckedQueue, PeerError> check_new_queue(const Core& core, const std::string& vhost,
+Result<CheckedQueue, PeerError> check_new_queue(const std::string& vhost,
                                                 const QueueDeclare& declare) {
   auto checked = check_queue(vhost, declare, RetriesFrom::anywhere);
   if (!checked) return checked;
   auto allowed = check_foreign_arguments(vhost, declare);
   if (allowed) allowed = check_initial_offset(vhost, declare);
-  if (allowed) allowed = check_format(core, queue_features(declare, *checked));
   if (!allowed) return allowed.error();
   return checked;
 }
@@ -79,24 +75,14 @@ Result<void, PeerError> check_needed_retries(const Vhost& vhost, const QueueDecl
   return alone.error();
 }
 
-/// Returns the declaration without the ignored arguments that it repeats, or nothing if it has
-/// none.
-std::optional<QueueDeclare> without_ignored(QueueDeclare declare, const FieldTable& stored,
-                                            const FieldTable& heeded) {
-  const size_t count = std::erase_if(declare.arguments.entries, [&](const auto& given) {
-    const FieldValue* kept = stored.find(given.first);
-    return !heeded.find(given.first) && kept &&
-           (kept->equivalent(given.second) || is_same_setting(given.first, *kept, given.second));
-  });
-  return count > 0 ? std::optional(std::move(declare)) : std::nullopt;
-}
-
-/// Checks the declaration of a queue that exists with the `stored` arguments.
-Result<void, PeerError> check_repeated(const QueueEntry& entry, const QueueDeclare& declare,
-                                       const FieldTable& stored, const FieldTable& heeded) {
+/// Checks the declaration of a queue that exists.
+Result<void, PeerError> check_repeated(const QueueEntry& entry, const QueueDeclare& declare) {
   const std::string& vhost = entry.identity().vhost;
-  auto same =
-      check_queue_equivalent(vhost, declare, {entry.durable, entry.identity().auto_delete, heeded});
+  const FieldTable& stored = entry.arguments;
+  auto same = check_spelling(vhost, declare, stored);
+  if (same)
+    same = check_queue_equivalent(vhost, declare,
+                                  {entry.durable, entry.identity().auto_delete, stored});
   if (!same || declare.arguments == stored) return same;
   // What was not compared must still be valid, such as 10.0 in place of 10.
   if (auto checked = check_queue(vhost, declare, RetriesFrom::anywhere); !checked)
@@ -236,20 +222,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     answer(locked_queue(declare.name, name()));
     return;
   }
-  std::shared_lock lock(core_.registry.mutex);
-  const bool ignores_some = entry->ignores_some_arguments();
-  const FieldTable kept_copy = ignores_some ? entry->arguments : FieldTable();
-  const FieldTable heeded = ignores_some ? heeded_arguments(*entry) : FieldTable();
-  lock.unlock();
-  const FieldTable& arguments = ignores_some ? kept_copy : entry->arguments;
-  if (auto spelt = check_spelling(name(), declare, arguments); !spelt) return answer(spelt.error());
-  saturate_amounts(declare.arguments, &arguments);
-  // The arguments that the queue ignores may be repeated or left out, as misspelt ones may.
-  const auto repeated = ignores_some ? without_ignored(declare, arguments, heeded) : std::nullopt;
-  const auto same = check_repeated(*entry, repeated ? *repeated : declare, arguments,
-                                   ignores_some ? heeded : arguments);
-  if (!same) return answer(same.error());
-  if (repeated) heed_repeated_arguments(core_, entry, declare.arguments);
+  if (auto same = check_repeated(*entry, declare); !same) return answer(same.error());
   auto self = core_.face(vhost_);
   auto again = [self, kept = KeptActor(actor), declare, answer] {
     self->declare_queue(kept.actor(), declare, answer);
@@ -265,7 +238,7 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
   if (!entry->stream_source())
     return answer_counts(entry->handle, true, std::move(counted), std::move(again));
   // The first declaration may still be waiting for the stream to store the queue's place.
-  lock.lock();
+  std::shared_lock lock(core_.registry.mutex);
   const Feed feed(*vhost_, *entry);
   lock.unlock();
   feed.start([self, entry, counted, again](const Result<void, PeerError>& fed) {
@@ -321,7 +294,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
                              VhostAnswer<QueueDeclared> answer) {
   if (auto spelt = check_spelling(name(), declare, {}); !spelt) return answer(spelt.error());
   respell_arguments(declare.arguments);
-  auto checked = check_new_queue(core_, name(), declare);
+  auto checked = check_new_queue(name(), declare);
   if (!checked) return answer(checked.error());
   const auto again = [&]() -> Task {
     return [self = core_.face(vhost_), kept = KeptActor(actor), declare, answer] {

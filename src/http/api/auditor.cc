@@ -135,6 +135,7 @@ void Auditor::Change::read(std::function<void(std::optional<Json>)> then) {
   auto match = auditor_.router_.match(Method::get, get->segments);
   if (match.route == nullptr) return then(std::nullopt);
   get->captures = std::move(match.captures);
+  if (!match.route->query_capture.empty()) get->captures.push_back(request_->capture(captures));
   const Responder to = auditor_.reader_.adopt(Responder(std::make_shared<CallingSink>(
       [row = row_, then](const Response& shown) { then(audited_value(row, shown)); })));
   to.go_on_later([route = match.route, get, to] { route->handler(get, to); });

@@ -71,23 +71,6 @@ class UrgentConcerns {
   size_t total_ = 0;
 };
 
-/// Nothing has happened, so these are no incidents and cause no notification.
-void find_older_rules(Context& context, const Request& request, const TakeConcern& take) {
-  VhostFilter visible(context, request.caller);
-  for (const RetryRuleInfo& rule :
-       context.broker.retry_rules->older_protections(visible.scope(request.scope_vhost))) {
-    if (!visible(rule.vhost)) continue;
-    take({.kind = ConcernKind::older_rule,
-          .text = "Retry rule '" + rule.name +
-                  "' is from an earlier protect, which skips some work queues and can reorder "
-                  "healthy jobs. Convert it with: tarrymqctl protect" +
-                  (rule.vhost == "/" ? "" : shell_option(" --vhost", rule.vhost)) +
-                  shell_option(" --name", rule.name) + " " + shell_argument(rule.pattern),
-          .subject = rule.name,
-          .vhost = rule.vhost});
-  }
-}
-
 /// The metrics tell such a user of every queue that needs action, so the list must not look calm.
 void find_hidden_queues(Context& context, const Request& request, const TakeConcern& take) {
   if (!request.caller.monitoring() || !context.broker.records) return;
@@ -121,7 +104,6 @@ void with_attention(Context& context, const Request& request, const Responder& r
   const TakeConcern take = [urgent](Concern concern) { urgent->add(std::move(concern)); };
   find_node_concerns(context, request.caller, request.scope_vhost, context.broker.node->status(),
                      take);
-  find_older_rules(context, request, take);
   find_hidden_queues(context, request, take);
   find_queue_concerns(context, {login_of(request), request.scope_vhost}, responder, take,
                       [&context, urgent, then = std::move(then)] {

@@ -42,16 +42,15 @@ enum class ConcernKind : uint8_t {
   backlog,
   failing,
   unrecorded,
-  older_rule,
   hidden
 };
 inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{
-      "alarm",      "cluster",    "notifications", "link",         "schedule",  "dropped",
-      "lost",       "deletion",   "losing",        "unroutable",   "breaker",   "stuck",
-      "halted",     "overtaken",  "no_stream",     "feed_stopped", "no_target", "no_key",
-      "planned",    "paused",     "dead_letters",  "no_consumer",  "backlog",   "failing",
-      "unrecorded", "older_rule", "hidden"};
+      "alarm",      "cluster",   "notifications", "link",         "schedule",  "dropped",
+      "lost",       "deletion",  "losing",        "unroutable",   "breaker",   "stuck",
+      "halted",     "overtaken", "no_stream",     "feed_stopped", "no_target", "no_key",
+      "planned",    "paused",    "dead_letters",  "no_consumer",  "backlog",   "failing",
+      "unrecorded", "hidden"};
   return kNames.at(static_cast<size_t>(kind));
 }
 

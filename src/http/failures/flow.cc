@@ -251,10 +251,9 @@ void add_flow_routes(Router& router, Context& context) {
   const Routes add{router, context, "Flow"};
   const std::string queue = "/api/queues/{vhost}/{queue}/", group = queue + "group?key";
   const char* flow = "/api/queues/{vhost}/{queue}/flow";
-  const char* old_group = "/api/queues/{vhost}/{queue}/groups/{key}";
+  const char* shown = "/api/queues/{vhost}/{queue}/group";
   const Audit changes{"queue", "change", "the flow override", flow, "/override"};
-  const Audit exception{"queue", "change", "the exception of the group '{}'", old_group,
-                        "/exception"};
+  const Audit exception{"queue", "change", "the exception of the group '{}'", shown, "/exception"};
   add(kGet, flow, get_flow, "Shows the flow settings, their sources and what holds deliveries");
   add(kPut, flow, change_flow, "Sets or replaces the flow override")
       .strict_body(fields_of(kFlowRows))
@@ -271,18 +270,14 @@ void add_flow_routes(Router& router, Context& context) {
   add(kGet, queue + "groups", list_groups, "Lists the groups with the most messages")
       .on(Work::listing)
       .query({{"count", Field::integer}, "state"});
-  add(kGet, group, get_group, "Shows a group").formerly(old_group);
+  add(kGet, group, get_group, "Shows a group");
   add(kPut, group, change_exception, "Gives a group its own limit or rate, or pauses it")
       .strict_body(fields_of(kExceptionRows))
-      .audit(exception)
-      .formerly(old_group);
-  add(kDelete, group, change_exception, "Removes a group's exception")
-      .audit(exception)
-      .formerly(old_group);
+      .audit(exception);
+  add(kDelete, group, change_exception, "Removes a group's exception").audit(exception);
   add(kDelete, queue + "group/contents?key", purge_group, "Purges its ready and waiting messages",
       "200")
-      .audit({"queue", "purge", "purged # of the group '{}'"})
-      .formerly(queue + "groups/{key}/contents");
+      .audit({"queue", "purge", "purged # of the group '{}'"});
 }
 
 }  // namespace tarry::http

@@ -141,19 +141,10 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
   out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
-  // Programs read the framework's key from this field.
-  if (rule.contains("breaker_by") && !rule.contains("group_by"))
-    out["group_by"] = rule["breaker_by"];
-  out["conversion"] = conversion_of(plan);
   out["losses"] = losses_json(plan.losses);
   out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);
   put_coverage(out, plan);
   Sentences warnings;
-  if (!plan.rule.protects)
-    warnings.emplace_back(
-        "The cluster uses an older format, so this is a rule as in 0.16, without the framework's "
-        "kinds, and dead-letter queues with unusual names need --except. Repeat this command after "
-        "tarrymqctl cluster finish-upgrade.");
   if (plan.before && limit_of(*plan.before) != limit_of(plan.rule))
     warnings.push_back("The limit is now " + std::to_string(limit_of(plan.rule)) +
                        ". The lines for Celery, Dramatiq, Laravel and Symfony contain it, so "

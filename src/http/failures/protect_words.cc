@@ -160,21 +160,6 @@ std::string with_limit(std::string_view recipe, const RetryRuleInfo& rule) {
   return text;
 }
 
-Sentences conversion_of(const Protection& plan) {
-  if (!plan.before || plan.before->protects || !plan.rule.protects) return {};
-  Sentences out{
-      "The rule now covers every durable queue, and supplies each setting that a stronger rule "
-      "does not name.",
-      "What a TTL or a length limit removes from healthy traffic no longer goes to its dead-letter "
-      "queue."};
-  const FieldValue* key = plan.before->flow.find("group_by");
-  if (key && !plan.rule.flow.find("group_by") && !asks_for_groups(plan.rule.flow))
-    out.push_back("Kinds of jobs no longer take turns. To get turns back, add" +
-                  shell_option(" --group-by", key->to_text()) + " to this command.");
-  out.emplace_back("The lines for some frameworks have changed, and --framework prints them.");
-  return out;
-}
-
 Sentences failures_so_far(const NamedQueues& seen, const NamedQueues& unseen) {
   Sentences out;
   if (seen.count > 0) out.push_back("The broker has seen failures in: " + some_names(seen));

@@ -16,8 +16,6 @@ std::string some_names(const NamedQueues& queues);
 Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework);
 /// Compares the fields of two rules.
 Sentences changes_between(const Json& before, const Json& after);
-/// Returns nothing unless the plan converts a rule of 0.16 or earlier.
-Sentences conversion_of(const Protection& plan);
 /// `seen` and `unseen` are the protected queues with and without a failure since the start.
 Sentences failures_so_far(const NamedQueues& seen, const NamedQueues& unseen);
 uint64_t limit_of(const RetryRuleInfo& rule);

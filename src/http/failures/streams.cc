@@ -75,18 +75,15 @@ void add_stream_routes(Router& router, Context& context) {
   add(kPut, stream + "reader?name", bound(change_stream, move_reader), "Creates or moves a reader",
       "200")
       .strict_body({offset})
-      .audit(reader_place)
-      .formerly(stream + "readers/{name}");
+      .audit(reader_place);
   add(kDelete, stream + "reader?name", bound(change_stream, forget_reader),
       "Forgets a named reader that is not connected", "204 409")
       .strict_body({offset})
-      .audit(reader_place)
-      .formerly(stream + "readers/{name}");
+      .audit(reader_place);
   add(kPut, stream + "feed?queue", bound(change_stream, move_feed),
       "Moves the place from which a queue is fed", "200")
       .strict_body({offset})
-      .audit({"queue", "change", "the place of the fed queue '{}'"})
-      .formerly(stream + "feeds/{queue}");
+      .audit({"queue", "change", "the place of the fed queue '{}'"});
   add(kPost, stream + "trim", bound(change_stream, trim),
       "Drops the whole segments before an offset or a time, but never the newest", "200")
       .strict_body({{"before", Field::point, kRequired}})

@@ -114,7 +114,6 @@ Json operation_json(const Route& route) {
   for (const std::string_view status : words_of(route.statuses))
     out["responses"][status] = response_of(route, status);
   out["responses"]["default"]["$ref"] = "#/components/responses/Error";
-  if (route.is_deprecated) out["deprecated"] = true;
   if (route.access == Access::anyone) out["security"] = Json::array();
   if (is_cluster_route(route))
     out["security"] = Json::parse(R"([{"basic": []}, {"token": []}, {"cluster_secret": []}])");

@@ -61,7 +61,6 @@ enum class KeyFit : uint8_t {
   tilde_as_listed,  // "%7E" is the routing key "~", although it decodes to the empty key's name
   encoded_again,
   as_listed,
-  decoded,  // the routing key itself, which is what earlier releases listed
   encoded_twice_otherwise,
   none,
 };
@@ -72,9 +71,8 @@ KeyFit key_fit(const std::string& key, const Request& request) {
   if (key == name) return KeyFit::encoded_again;
   if (key == "~" || name == "~") return KeyFit::none;
   if (percent_decode(key, false) == name) return KeyFit::as_listed;
-  const auto decoded = percent_decode(key, true);
-  if (decoded == name) return KeyFit::decoded;
-  return decoded == percent_decode(name, true) ? KeyFit::encoded_twice_otherwise : KeyFit::none;
+  return percent_decode(key, true) == percent_decode(name, true) ? KeyFit::encoded_twice_otherwise
+                                                                 : KeyFit::none;
 }
 
 /// Returns the routing keys and hashes that the last segment of a path may stand for.

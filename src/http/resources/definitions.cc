@@ -149,7 +149,6 @@ void add_definition_routes(Router& router, Context& context) {
   add_import("/api/definitions/upload", "Imports definitions from an uploaded file")
       .body({{"file", Field::file, kRequired}})
       .also("/api/definitions/{vhost}/upload");
-  // An older broker would ignore a parameter, and would take a further segment for a vhost.
   add(kPost, "/api/definitions-dry-run", dry_run_import,
       "Says what an import would report and change, and changes nothing", "200")
       .on(Work::exporting)

@@ -164,34 +164,10 @@ Answer<RemovedMessages> answer_removal(const Request& request, const Responder& 
   });
 }
 
-/// Clients shorten Q/groups/.. and Q/readers/.. to Q/, so that path does not delete a queue that
-/// may have groups or readers.
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto remove_unless = [&context, request, responder](bool is_ambiguous) {
-    if (is_ambiguous) {
-      return responder.send(
-          Response::bad_request("the path ends with a slash, which is what clients make of a group "
-                                "or a reader named '..'; "
-                                "use group?key= or reader?name= for those, or leave out the slash "
-                                "to delete the whole queue"));
-    }
-    context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
-                                  request->query_flag("if-unused"), request->query_flag("if-empty"),
-                                  answer_removal(*request, responder),
-                                  request->query_flag("erase"));
-  };
-  if (!request->path_ends_with_slash) return remove_unless(false);
-  const auto queue = context.broker.queues->find(request->capture(0), request->capture(1));
-  if (!queue || queue->internal) return remove_unless(false);
-  if (queue->type == QueueType::stream || queue->numbers[Figure::groups] > 0)
-    return remove_unless(true);
-  context.broker.flows->show(
-      {login_of(*request), queue->vhost, queue->name},
-      [remove_unless](const Result<FlowInfo, PeerError>& flow) {
-        remove_unless(flow &&
-                      (flow->effective.find("group_by") != nullptr ||
-                       flow->effective.find("breaker_by") != nullptr || flow->exceptions > 0));
-      });
+  context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
+                                request->query_flag("if-unused"), request->query_flag("if-empty"),
+                                answer_removal(*request, responder), request->query_flag("erase"));
 }
 
 void purge_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -298,7 +298,6 @@ void HttpConnection::on_head(error_code ec) {
   request_->segments = std::move(target->segments);
   request_->query = std::move(target->query);
   request_->last_segment_as_sent = std::move(target->last_segment_as_sent);
-  request_->path_ends_with_slash = target->ends_with_slash;
   // The host of an absolute URI takes the place of the Host header (RFC 9112, 3.2.2).
   request_->host = target->authority.empty() ? field(message, "Host") : target->authority;
   request_->origin = field(message, "Origin");

@@ -60,7 +60,7 @@ struct Request {
   std::string host, origin, fetch_site, authorization, content_type, close_reason,
       scope_vhost;  // header fields: ..., X-Reason, X-Vhost
   std::string user_agent, cookies, peer_host;
-  bool peer_loopback = false, path_ends_with_slash = false;
+  bool peer_loopback = false;
   std::string via_node;       // the follower that passed the connection on, or ""
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;

@@ -119,7 +119,7 @@ struct Route {
   std::string query_capture{};            // the query parameter that gives the last capture, or ""
   Work work = Work::quick;
   std::vector<Field> query{}, body{};
-  bool is_strict = false, is_large = false, is_deprecated = false;
+  bool is_strict = false, is_large = false;
   const char* media_types = "";
   Audit audit{};
 };
@@ -146,8 +146,6 @@ class Row {
   Row unaudited() { return audit({nullptr}); }
   /// Adds a copy of the route with another path. Further calls change only the copy.
   Row also(std::string_view pattern);
-  /// The same for a deprecated path that has the query's capture as a segment.
-  Row formerly(std::string_view pattern);
 
  private:
   template <class Value>

@@ -77,13 +77,6 @@ Row Row::also(std::string_view pattern) {
   return *this;
 }
 
-Row Row::formerly(std::string_view pattern) {
-  const std::string better = routes_.back().text + '?' + routes_.back().query_capture + '=';
-  also(pattern).set(&Route::is_deprecated, true);
-  routes_.back().summary = "Use " + better + ", because clients remove . and .. from a path";
-  return *this;
-}
-
 Router::Match Router::match(Method method, const std::vector<std::string>& segments) const {
   size_t best = 0;
   bool known = false;

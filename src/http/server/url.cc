@@ -31,8 +31,7 @@ std::optional<Target> Target::parse(std::string_view target) {
   if (question != std::string_view::npos && !parse_query(target.substr(question + 1), out.query)) {
     return std::nullopt;
   }
-  out.ends_with_slash = path.ends_with('/');
-  if (out.ends_with_slash) path.remove_suffix(1);
+  if (path.ends_with('/')) path.remove_suffix(1);
   out.last_segment_as_sent = path.substr(path.rfind('/') + 1);
   for (const std::string_view encoded : words_of(path, '/')) {
     auto segment = percent_decode(encoded, false);

@@ -21,7 +21,6 @@ struct Target {
   QueryPairs query;
   std::string authority;             // the host and port of an absolute URI; otherwise empty
   std::string last_segment_as_sent;  // before it was decoded
-  bool ends_with_slash = false;
 
   /// Takes a path or an absolute http or https URI (RFC 9112, 3.2). Returns nothing for any other
   /// form, and if a percent sign is misplaced.

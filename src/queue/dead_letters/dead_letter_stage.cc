@@ -152,8 +152,7 @@ void DeadLetterStage::purge_run(Lane& lane, const Run& run, uint64_t removed_ms)
 }
 
 uint64_t DeadLetterStage::rescue_all(bool by_policy) {
-  // Without format 15, the log could not say why they are dying.
-  if (!queue_.trashes() || !queue_.trashes()->outlives_queues()) return 0;
+  if (!queue_.trashes()) return 0;
   const uint64_t room_bytes = room_in_trash(by_policy ? TrashKind::dropped : TrashKind::discarded);
   if (room_bytes == 0) return 0;
   expired_by_policy_ = by_policy;

@@ -39,7 +39,7 @@ constexpr auto kTextKeys = std::to_array<TextKey>({
 struct NumberKey {
   std::string_view name;
   std::optional<uint64_t> MessageFilter::*field;
-  enum class Kind : uint8_t { count, instant, alias, age } kind;
+  enum class Kind : uint8_t { count, instant, age } kind;
 };
 constexpr auto kNumberKeys = std::to_array<NumberKey>({
     {"attempt_min", &MessageFilter::count_min, NumberKey::Kind::count},
@@ -50,8 +50,6 @@ constexpr auto kNumberKeys = std::to_array<NumberKey>({
     {"failed_after", &MessageFilter::failed_after_ms, NumberKey::Kind::instant},
     {"due_before", &MessageFilter::due_before_ms, NumberKey::Kind::instant},
     {"due_after", &MessageFilter::due_after_ms, NumberKey::Kind::instant},
-    {"delivery_count_min", &MessageFilter::count_min, NumberKey::Kind::alias},
-    {"delivery_count_max", &MessageFilter::count_max, NumberKey::Kind::alias},
 });
 
 // The functions that set a condition return what is wrong with its value, or "".
@@ -98,9 +96,7 @@ std::string add_state(MessageFilter& filter, const std::string& text) {
 std::string unknown_key() {
   std::string text = "is not a key of a filter; valid keys: state, cause, id";
   for (const TextKey& key : kTextKeys) text.append(", ").append(key.name);
-  for (const NumberKey& key : kNumberKeys) {
-    if (key.kind != NumberKey::Kind::alias) text.append(", ").append(key.name);
-  }
+  for (const NumberKey& key : kNumberKeys) text.append(", ").append(key.name);
   return text + ", halted";
 }
 

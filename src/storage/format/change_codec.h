@@ -106,7 +106,6 @@ struct SegmentExtent {
 struct SegmentHolding {
   SegmentExtent extent;
   bool records_rest = false, acks_rest = false;
-  bool replaces_acks = false;  // The follower knows that change. It is not encoded.
 
   OwnedChange encode(const SegmentKey& key) const;
   static std::optional<SegmentHolding> decode(const Change& change, ByteSpan payload);

@@ -209,7 +209,7 @@ bool Compactor::compact_acks(Segment& segment) {
     if (!log_.shard.passed(work.ticket) ||
         log_.shard.first_awaited_event(*segment.files) < work.old_end)
       return true;
-    if (store.replicator && !store.replicator->begin_rewrite(*segment.files)) {
+    if (store.replicator && !store.replicator->begin_punch(*segment.files)) {
       segment.rewrite.reset();
       return true;
     }

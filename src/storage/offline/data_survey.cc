@@ -6,6 +6,7 @@
 #include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/rocksdb/rocks_stores.h"
+#include "tarrymq/storage/trash_id.h"
 
 namespace tarry {
 
@@ -19,7 +20,6 @@ Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
   std::string error;
   survey.definitions = inspect_definitions(data_dir, error);
   if (!error.empty()) return error;
-  survey.is_copy = files.status(data_dir + "/" + kCopyMarkName).has_value();
   JournalSnapshot journal(files, data_dir);
   if (!journal.error().empty()) return journal.error();
   const auto queues = list_logs(files, data_dir, journal.index());
@@ -27,14 +27,13 @@ Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
   for (const auto& [name, queue] : *queues) {
     if (!queue.error.empty()) return queue.error;
     LogInJournal log{&journal, std::strtoull(name.c_str(), nullptr, 16)};
-    survey.logs.insert(log.queue_id);
+    if (is_trash_id(QueueId{log.queue_id})) continue;
     const std::string prefix = data_dir + "/queues/" + name + "/";
     for (const std::string& lane : queue.lanes) {
       log.lane = static_cast<uint8_t>(std::strtoul(lane.c_str(), nullptr, 10));
       for (const InspectedSegment& one : inspect_log(files, prefix + lane, log, Inspect::events)) {
         if (!one.error.empty()) return one.error;
-        if (one.has_discards) survey.discarding_logs.insert(log.queue_id);
-        if (one.has_kept) survey.keeping_logs.insert(log.queue_id);
+        if (one.has_kept) survey.keeps_transient_backlog = true;
       }
     }
   }

@@ -19,7 +19,6 @@ namespace {
 
 using RecordState = InspectedRecord::State;
 
-constexpr uint8_t kLastReasonOfFormat14 = 5;
 constexpr const char* kOfAnotherSegment = ": belongs to another segment (its incarnation differs)";
 
 using ListedLog = std::map<uint32_t, ListedSegment>;
@@ -239,8 +238,6 @@ class SegmentInspector {
         return each(0, event.first, [](InspectedRecord& r) { r.delivered = true; });
       case AckKind::dying:
       case AckKind::dying_run:
-        out_.has_discards |=
-            event.kind == AckKind::dying_run || event.dying.reason > kLastReasonOfFormat14;
         return each(event.first, event.count, [](InspectedRecord& r) {
           if (r.state != RecordState::gone) r.state = RecordState::dying;
         });

@@ -42,7 +42,6 @@ struct InspectedSegment {
   uint64_t incarnation = 0;
   bool sealed = false;
   bool has_files = false;
-  bool has_discards = false;  // Its ack log has an event of format 15.
   bool has_kept = false;      // It has a note that keeps transient records.
   uint64_t file_bytes = 0, ack_bytes = 0, ack_events = 0;
   uint64_t journal_bytes = 0, journal_ack_bytes = 0;  // the journal's share of those bytes

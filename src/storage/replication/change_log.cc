@@ -330,14 +330,6 @@ bool ChangeLog::begin_punch(const SegmentFiles& files) {
   return catalog_.reserve(files);
 }
 
-bool ChangeLog::begin_rewrite(const SegmentFiles& files) {
-  const std::lock_guard lock(mutex_);
-  const auto refuses = [](const auto& named) {
-    return named.second.feed != nullptr && named.second.feed->refuses_new_acks();
-  };
-  return std::ranges::none_of(members_, refuses) && catalog_.reserve(files);
-}
-
 void ChangeLog::acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
                             bool may_wait) {
   std::unique_lock lock(mutex_);

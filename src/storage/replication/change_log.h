@@ -114,7 +114,6 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   void body_removed(BodyReference body) override;
   bool begin_punch(const SegmentFiles& files) override;
   void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) override;
-  bool begin_rewrite(const SegmentFiles& files) override;
   void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
                    bool may_wait) override;
   void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged) override;

@@ -296,7 +296,6 @@ void Comparison::add_to_batch(const SegmentKey& key, ChangeCatalog::Segment& seg
   constexpr size_t kEarlyFootersMax = 64;
   if (SegmentCopy::lacks_only_footer(segment.extent, theirs) && ++early_footers_ > kEarlyFootersMax)
     return late_footers_.push_back(key);
-  theirs.replaces_acks = theirs_.replaces_acks;
   const uint8_t flags = segment.found ? damage_flag(key) : 0;
   if (was_in_sync_ && theirs.extent.records_end == kFileHeaderBytes &&
       segment.extent.acks_end > kFileHeaderBytes) {

@@ -21,7 +21,6 @@ struct FollowerHoldings {
   std::map<SegmentKey, SegmentHolding> segments = {};
   std::map<uint64_t, uint32_t> body_sizes = {};
   DefinitionDigests definitions = {};
-  bool answers_fetches = false, replaces_acks = false;
   std::string trouble = {};  // If there is any, the follower is only told what it can remove.
 };
 
@@ -48,8 +47,6 @@ class Comparison {
   bool has_work() const {
     return stage_ != Stage::stopped && !(is_live() && late_footers_.empty() && holed_.empty());
   }
-  bool answers_fetches() const { return theirs_.answers_fetches; }
-  bool replaces_acks() const { return theirs_.replaces_acks; }
   uint32_t number() const { return theirs_.comparison; }
   uint64_t held_bytes() const { return held_bytes_; }
   uint64_t bytes_to_copy() const { return bytes_to_copy_; }

@@ -72,10 +72,6 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
     } else if (entry.kind == ChangeKind::holds_definitions) {
       if (payload.size() != sizeof incoming_.definitions.sums) return kMalformedFollowerFrame;
       std::memcpy(incoming_.definitions.sums.data(), payload.data(), payload.size());
-    } else if (entry.kind == ChangeKind::answers_fetches) {
-      incoming_.answers_fetches = true;
-    } else if (entry.kind == ChangeKind::replaces_acks) {
-      incoming_.replaces_acks = true;
     } else if (entry.kind == ChangeKind::holdings_end) {
       incoming_.trouble = as_text(payload);
       const std::lock_guard lock(log_.mutex_);
@@ -95,9 +91,7 @@ bool FollowerFeed::is_comparing() const {
   return trouble_.empty() && !(comparison_ && comparison_->has_been_live());
 }
 
-bool FollowerFeed::can_fetch() const {
-  return comparison_ && comparison_->has_been_live() && comparison_->answers_fetches();
-}
+bool FollowerFeed::can_fetch() const { return comparison_ && comparison_->has_been_live(); }
 
 std::future<FetchedBytes> FollowerFeed::fetch(const Change& wanted, uint32_t bytes) {
   std::array<std::byte, sizeof bytes> count{};

@@ -35,7 +35,6 @@ class FollowerFeed final : public ChangeFeed {
   /// Reports whether the follower is expected to become live by itself.
   bool is_comparing() const;
   bool can_fetch() const;
-  bool refuses_new_acks() const { return comparison_ && !comparison_->replaces_acks(); }
   std::future<FetchedBytes> fetch(const Change& wanted, uint32_t bytes);
   size_t queued_bytes() const { return channel_->queued_bytes(); }
 

@@ -185,8 +185,8 @@ std::string SegmentCopy::check_acks(int64_t& budget) {
   }
   if (!is_prefix && digest_ != ours_.acks_digest)
     flags_ |= Change::kDoubtful | Change::kKeepOriginal;
-  replaces_ = !is_prefix && theirs_.replaces_acks && ours_.acks_end > kFileHeaderBytes &&
-              (flags_ & Change::kKeepOriginal) == 0;
+  replaces_ =
+      !is_prefix && ours_.acks_end > kFileHeaderBytes && (flags_ & Change::kKeepOriginal) == 0;
   run_ = {is_prefix ? their_end : kFileHeaderBytes, ours_.acks_end, Change::kAckLog};
   stage_ = Stage::acks;
   return {};

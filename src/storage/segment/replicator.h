@@ -74,8 +74,6 @@ class Replicator {
   virtual bool begin_punch(const SegmentFiles& files) = 0;
   /// `gone` is empty if no holes were made.
   virtual void end_punch(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) = 0;
-  /// Is like begin_punch(), and also returns false while a follower runs an earlier release.
-  virtual bool begin_rewrite(const SegmentFiles& files) = 0;
   /// With `may_wait`, it blocks as body_written() does.
   virtual void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
                            bool may_wait) = 0;

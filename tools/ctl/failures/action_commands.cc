@@ -190,7 +190,7 @@ void add_action_commands(CLI::App& app, Session& session) {
     return command;
   };
   add_retry_options(*add(kRetryAction), *o);
-  add_field(*add(kPostponeAction), "--for,--delay", o->body, "delay",
+  add_field(*add(kPostponeAction), "--for", o->body, "delay",
             "No retry comes before this time has passed, such as 30m")
       ->required()
       ->check(with_unit());

@@ -52,7 +52,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
     Json& row = found[{text_at(cause, "vhost"), text_at(cause, "queue")}];
     row.emplace("cause", cause.at("cause"));
     row["failed"] = number_at(row, "failed") + failed_in_cause(cause);
-    row["due"] = number_at(row, "due") + failed_due(cause);
+    row["due"] = number_at(row, "due") + number_at(cause, "failed_due");
     for (const char* key : {"dead", "dropped"})
       row[key] = number_at(row, key) + number_at(cause, key);
   }
@@ -66,7 +66,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
                     : std::string_view(column).ends_with("/s") ? Json(0.0)
                                                                : Json(0);
     }
-    row["waiting"] = messages_waiting(queue);
+    row["waiting"] = number_at(queue, "messages_waiting");
     if (const Json snoozes = at_path(queue, "message_stats.snooze_details.rate");
         !snoozes.is_null())
       row["retry/s"] = std::max(row["retry/s"].get<double>() - snoozes.get<double>(), 0.0);
@@ -285,7 +285,6 @@ class Tail {
     for (const char* place : {"queue", "stored_in"}) {
       const Json answer =
           session_.client().get(path_in(vhost_, "failures"), {{place, options_.queue}});
-      knows_trash_ = answer.contains("dropped");
       for (const Json& row : answer.at("causes"))
         ms = std::max({ms, number_at(row, "last_seen"), number_at(row, "last_dead_at")});
     }
@@ -327,7 +326,7 @@ class Tail {
       filter.update({{place, options_.queue}, {"failed_after", floor_ms_}});
       if (place == "stored_in")
         filter["state"] = "dead";
-      else if (knows_trash_)
+      else
         filter["state"] = {"waiting", "dead", "dropped"};
       const uint64_t matched =
           for_each_page(session_, vhost_, filter, kMessagesMax, 200, [&](Json& messages) {
@@ -367,7 +366,6 @@ class Tail {
   Session& session_;
   const VhostFilter vhost_;
   const TailOptions& options_;
-  bool knows_trash_ = false;  // An older broker refuses the state dropped.
   uint64_t floor_ms_;         // Messages that last failed up to this time have been seen.
   uint64_t since_ms_;  // `printed_` has all that was printed of the failures after this time.
   std::deque<std::pair<LiveClock::time_point, uint64_t>> latest_;

@@ -71,10 +71,7 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter, uint
     snoozed += number_at(counted, "snoozed_waiting");
     return counted.at("causes");
   }
-  // An older broker has no trash, and would refuse that state.
-  if (!filter.contains("state") &&
-      number_at(session.client().get(path_in(vhosts, "failures")), "dropped") > 0)
-    filter["state"] = kFailedStates;
+  if (!filter.contains("state")) filter["state"] = kFailedStates;
   std::map<Json, Json> found;
   for_each_page(session, vhosts, filter, 0, 0, [&](Json& messages) {
     for (Json& message : messages) {
@@ -112,7 +109,8 @@ void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions
   uint64_t dropped = 0, due = 0;
   for (Json& row : rows) {
     dropped += number_at(row, "dropped");
-    row.update({{"waiting", failed_waiting(row)}, {"due", failed_due(row)}});
+    row.update(
+        {{"waiting", number_at(row, "failed_waiting")}, {"due", number_at(row, "failed_due")}});
     due += number_at(row, "due");
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }
@@ -137,7 +135,7 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   std::vector<const Session*> sources;
   uint64_t snoozed = 0;
   clusters.each([&](Session& one) {
-    Json causes = count_causes(one, vhosts, list_filter(one, vhosts, o.filter), snoozed);
+    Json causes = count_causes(one, vhosts, list_filter(o.filter), snoozed);
     mark_rows(one, causes);
     rows.insert(rows.end(), causes.begin(), causes.end());
     if (!causes.empty()) sources.push_back(&one);
@@ -149,13 +147,13 @@ void list_failures(Session& session, const VhostFilter& vhosts, const ReadOption
   }
   std::erase_if(rows, [](const Json& row) { return failed_in_cause(row) == 0; });
   uint64_t waiting = snoozed;
-  for (const Json& row : rows) waiting += failed_waiting(row);
+  for (const Json& row : rows) waiting += number_at(row, "failed_waiting");
   if (rows.empty()) {
     clusters.each([&](Session& one) {
       one.say(o.filter.empty() ? "no failed messages" : "no failed message matches the filter");
       name_unknown_queues(one, vhosts, o.filter);
       if (o.filter.contains("state"))
-        point_to_trash(one, vhosts, list_filter(one, vhosts, o.filter));
+        point_to_trash(one, vhosts, list_filter(o.filter));
       else
         one.say("a job whose delay is over is ready again; list_messages --state ready shows it");
     });
@@ -231,7 +229,7 @@ void print_messages(Session& session, const VhostFilter& vhosts, const ReadOptio
   Clusters clusters(session, vhosts);
   clusters.identify();
   clusters.each([&](Session& one) {
-    const Json& filter = filters[&one] = list_filter(one, vhosts, o.filter);
+    const Json& filter = filters[&one] = list_filter(o.filter);
     matched[&one] =
         for_each_page(one, vhosts, filter, limit, as_json ? 1024 : 200, [&](Json& messages) {
           mark_messages(one, messages);
@@ -313,7 +311,7 @@ void show_message(Session& session, const VhostFilter& vhosts, const ReadOptions
 }
 
 void export_messages(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
-  const Json filter = list_filter(session, vhosts, o.filter);
+  const Json filter = list_filter(o.filter);
   Query query = query_of(filter);
   query.emplace_back("format", o.format);
   tarry::keep_output_private();
@@ -369,7 +367,7 @@ void add_message_commands(CLI::App& app, Session& session) {
   find->get_option("--state")->description("Repeat it for several; the default is any");
   for (CLI::App* command : {list, find}) {
     command
-        ->add_option("-n,--count,--limit", o->limit,
+        ->add_option("-n,--count", o->limit,
                      "Maximum number of messages, or 0 for all; by default a terminal gets 50, "
                      "and a script all")
         ->check(not_empty());

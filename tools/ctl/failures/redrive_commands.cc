@@ -114,8 +114,7 @@ void add_redrive_options(CLI::App* command, RedriveOptions& o) {
   add_defaulted(
       *command, "--target", o.target,
       "Target queue, or origin to return each message to the queue that dead-lettered it");
-  command->add_option("--max-messages,--limit", o.limit,
-                      "Maximum number of messages to move; 0 means no limit");
+  command->add_option("--limit", o.limit, "Maximum number of messages to move; 0 means no limit");
   command
       ->add_option("--rate", o.rate,
                    "Maximum rate of messages, per second or such as 100/m; 0 means no limit")

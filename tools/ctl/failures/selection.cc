@@ -182,16 +182,8 @@ void point_to_planned(Session& session, const VhostFilter& vhosts, Json filter) 
                 ", which --state planned selects");
 }
 
-Json list_filter(Session& session, const VhostFilter& vhosts, Json filter) {
+Json list_filter(Json filter) {
   if (!filter.contains("queue")) return filter;
-  // An older broker refuses the key. This request for nothing makes it read no message.
-  const Query trial{{"in_queue", text_at(filter, "queue")},
-                    {"state", "waiting"},
-                    {"limit", "0"},
-                    {"skip_counts", "true"}};
-  if (session.client().try_call("GET", with_query(path_in(vhosts, "messages"), trial)).status ==
-      400)
-    return filter;
   filter["in_queue"] = text_at(filter, "queue");
   filter.erase("queue");
   return filter;
@@ -202,24 +194,9 @@ bool names_only_queues(const Json& filter) {
          filter.count("queue") + filter.count("in_queue") + filter.count("stored_in");
 }
 
-uint64_t failed_waiting(const Json& counts) {
-  return counts.contains("failed_waiting") ? number_at(counts, "failed_waiting")
-                                           : number_at(counts, "waiting") - failed_due(counts);
-}
-
-uint64_t failed_due(const Json& counts) {
-  return number_at(counts, counts.contains("failed_due") ? "failed_due" : "due");
-}
-
 uint64_t failed_in_cause(const Json& cause) {
-  return failed_waiting(cause) + failed_due(cause) + number_at(cause, "dead") +
-         number_at(cause, "dropped");
-}
-
-uint64_t messages_waiting(const Json& figures) {
-  if (figures.contains("messages_waiting")) return number_at(figures, "messages_waiting");
-  const uint64_t delayed = number_at(figures, "messages_delayed");
-  return delayed - std::min(delayed, number_at(figures, "messages_planned"));
+  return number_at(cause, "failed_waiting") + number_at(cause, "failed_due") +
+         number_at(cause, "dead") + number_at(cause, "dropped");
 }
 
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,

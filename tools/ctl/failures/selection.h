@@ -44,17 +44,11 @@ void point_to_trash(Session& session, const VhostFilter& vhosts, Json filter);
 /// Does the same for planned jobs.
 void point_to_planned(Session& session, const VhostFilter& vhosts, Json filter);
 /// Returns the filter as a list means it, where `queue` also matches what that queue holds.
-Json list_filter(Session& session, const VhostFilter& vhosts, Json filter);
+Json list_filter(Json filter);
 /// Returns whether the filter only names queues, so that the route of the causes can count for it.
 bool names_only_queues(const Json& filter);
-/// Returns the `failed_waiting` or `failed_due` of a cause or of the totals, which an older broker
-/// lacks.
-uint64_t failed_waiting(const Json& counts);
-uint64_t failed_due(const Json& counts);
 /// Returns the messages of a cause in all states, without the snoozed ones.
 uint64_t failed_in_cause(const Json& cause);
-/// Returns the `messages_waiting` of a queue or of the totals, which an older broker lacks.
-uint64_t messages_waiting(const Json& figures);
 /// Passes the matches to `take` in pages, of which the first is passed even if it is empty. It
 /// stops after `limit` messages unless that is 0, and returns how many match.
 uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& filter,

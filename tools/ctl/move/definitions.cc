@@ -165,7 +165,7 @@ Json definitions_to_copy(const Json& there, const Json& wanted, const Json& here
     }
     const std::string component = section == "schedules" ? "schedule" : text_at(entry, "component");
     if (component != "schedule" && component != "shovel" && !component.starts_with("federation"))
-      return section != "policies" || !is_of_move(name);
+      return true;
     remarks.push_back(component + " " + entry_label(entry) +
                       " is left out, because it would then run on both brokers; move it yourself");
     return false;

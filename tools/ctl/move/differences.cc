@@ -126,19 +126,6 @@ bool is_shared(const Json& there) {
 
 bool is_comparable(const Json& there) { return there.contains("messages") && is_shared(there); }
 
-/// An interrupted move may have left policies that hide the others until it removes them. In the
-/// result, they are replaced by ones that apply to no queue.
-Json without_policies_of_move(Json copy, Client& here) {
-  for (Json policy : here.get(path("policies"))) {
-    if (!is_of_move(text_at(policy, "name"))) continue;
-    policy["apply-to"] = "exchanges";
-    policy["priority"] = INT32_MIN;
-    policy["definition"] = {{"alternate-exchange", kMoveName}};
-    copy["policies"].push_back(std::move(policy));
-  }
-  return copy;
-}
-
 /// Returns words such as "policy 'p'" for what a queue of a dry run has not had before.
 std::string new_sources(const Json& queue) {
   std::string all;
@@ -198,14 +185,12 @@ std::string about_lost_limits(const BothSides& queues) {
          "; set a retry rule or a policy with delivery-limit";
 }
 
-std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Client& here) {
-  const auto answer = dry_run_of_import(here, path("definitions-dry-run"),
-                                        json_line(without_policies_of_move(copy, here)));
-  if (!answer) return std::nullopt;
+Prediction predict(const BothSides& queues, const Json& copy, Client& here) {
+  const Json answer = here.send("POST", path("definitions-dry-run"), copy);
   Prediction found;
-  found.skipped = at_path(*answer, "skipped");
+  found.skipped = at_path(answer, "skipped");
   Queues after = queues.here;
-  for (const Json& queue : answer->at("queues")) {
+  for (const Json& queue : answer.at("queues")) {
     after[place_of(queue)] = queue.at("after");
     Json risks = Json::array();
     for (const Json& risk : queue.at("risks")) {

@@ -32,10 +32,6 @@ struct Prediction {
   Json skipped;  // the import's report
 };
 /// Asks this broker for a dry run of the import of `copy`, as if the policies of a move were gone.
-/// Returns nothing if the broker is too old for that.
-std::optional<Prediction> predict(const BothSides& queues, const Json& copy, Client& here);
-inline constexpr const char* kCannotPredict =
-    "this broker cannot check whether the old broker's definitions lose messages here, which needs "
-    "TarryMQ 0.19 or later; upgrade it, or add --accept-differences";
+Prediction predict(const BothSides& queues, const Json& copy, Client& here);
 
 }  // namespace ctl

@@ -84,10 +84,9 @@ std::vector<Leftover> Leftovers::of_definitions(const Json& there, const Json& h
     } else {
       const bool matters = kind == "queue"      ? lasting.contains(place)
                            : kind == "exchange" ? !is_brokers_name(place.second)
-                           : is_link_kind(kind) ? all && !is_of_move(place.second)
-                           : kind.ends_with("policy")
-                               ? concerns_messages(entry) && !is_of_move(place.second)
-                               : false;
+                           : is_link_kind(kind)
+                               ? all && !is_of_move(place.second)
+                               : kind.ends_with("policy") && concerns_messages(entry);
       if (matters && !options_.leaves(kind, place.second))
         left.push_back({label_of(kind, place) + ": " + how, kind + ":" + place.second});
     }

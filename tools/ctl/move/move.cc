@@ -55,7 +55,6 @@ class Move {
     check_names("--wait-queue", options_.wait);
     copy_definitions();
     if (!options_.dry_run) {
-      remove_federation(here_, vhosts_);
       compare();
       if (!differences_.empty()) throw Stop{differences_};
       fail_for(left_, "the move has stopped");
@@ -179,19 +178,17 @@ class Move {
   }
 
   void import(const Json& copy, bool first) {
-    auto found = predict({overview_, survey_.queues, queues_here_}, copy, here_);
-    if (!found && !options_.accept_differences) throw Failure{kExitRefused, kCannotPredict};
+    Prediction found = predict({overview_, survey_.queues, queues_here_}, copy, here_);
     // A queue that appears later is copied all the same, and compare() holds it.
-    if (found && first) found->endangered.merge(found->expected);
-    if (found && !unless_accepted(found->endangered).empty()) throw Stop{found->endangered};
-    if (found && first) remark(found->lost_limits);
+    if (first) found.endangered.merge(found.expected);
+    if (!unless_accepted(found.endangered).empty()) throw Stop{found.endangered};
+    if (first) remark(found.lost_limits);
     const auto plan = [&] {
       return import_plan(copy, std::nullopt) + ", and set up shovels for the queues of " +
              counted(copy.at("vhosts").size(), "vhost");
     };
     if (options_.dry_run) {
-      for (const Json& line : found ? found->skipped : Json())
-        remark("skipped or changed: " + cell(line));
+      for (const Json& line : found.skipped) remark("skipped or changed: " + cell(line));
       return session_.say("This would " + plan() + ".");
     }
     if (first) session_.confirm(plan);

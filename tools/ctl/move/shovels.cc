@@ -6,8 +6,6 @@
 namespace ctl {
 namespace {
 
-constexpr const char* kDemandKey = "dest-on-demand";
-
 std::string shovel_name(const std::string& queue) {
   constexpr size_t kWholeBytesMax = 200;  // A name has at most 255.
   return std::string(kMoveName) + "." +
@@ -62,7 +60,7 @@ Json Shovels::value_of(const QueuePlace& place, Pace pace) const {
              {"dest-keep-user-id", true},
              {"dest-as-is", true},
              {"reconnect-delay", 1}};
-  if (pace == Pace::on_demand) value[kDemandKey] = true;
+  if (pace == Pace::on_demand) value["dest-on-demand"] = true;
   return value;
 }
 
@@ -87,7 +85,7 @@ std::map<QueuePlace, Pace> Shovels::choose(const std::map<QueuePlace, Wish>& wis
   for (const auto& [place, wish] : wishes) {
     if (take_turns && wish.can_rest) continue;
     if (wish.need == Wish::Need::now)
-      chosen[place] = knows_demand_ ? wish.pace : Pace::all;
+      chosen[place] = wish.pace;
     else
       idle.emplace(wish.need, place);
   }
@@ -109,13 +107,6 @@ bool Shovels::declare(const Json& shovels) {
     const std::string line = cell(entry);
     const auto has = [&line](const char* words) { return line.find(words) != std::string::npos; };
     if (!has(" left out")) continue;
-    if (has(kDemandKey) && std::exchange(knows_demand_, false)) {
-      remark_(
-          "this broker is older than 0.19, so a queue's first reader here gets all its messages; "
-          "switch all readers of a queue together");
-      idle_max_ = 0;
-      return false;
-    }
     if (!has("memory_limit_bytes")) throw Failure{kExitRefused, line};
     if (std::exchange(idle_max_, 0) > 0) return false;
     was_refused_ = true;
@@ -149,20 +140,7 @@ void Shovels::hurry(const QueuePlace& place) {
                  path("shovels", "vhost", place.first, shovel_name(place.second), "restart"));
 }
 
-/// The weakest policy goes first. Otherwise a queue would fall to the copy of a policy that is not
-/// its own for a moment, and might lose messages to that one's limits.
-void remove_federation(Client& here, const VhostFilter& vhosts) {
-  Json::array_t policies = own_entries(here, vhosts, path("policies"));
-  std::ranges::sort(policies, {},
-                    [](const Json& one) { return one.at("priority").get<int64_t>(); });
-  for (const Json& policy : policies)
-    here.remove(path("policies", text_at(policy, "vhost"), text_at(policy, "name")));
-  for (const Json& link : own_entries(here, vhosts, path("parameters", "federation-upstream")))
-    remove_parameter(here, link);
-}
-
 void remove_links(Client& here, const VhostFilter& vhosts) {
-  remove_federation(here, vhosts);
   for (const Json& link : own_entries(here, vhosts, path("parameters", "shovel")))
     remove_parameter(here, link);
 }

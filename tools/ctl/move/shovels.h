@@ -47,13 +47,10 @@ class Shovels {
   const Remark remark_;
   std::map<QueuePlace, Status> status_;
   size_t idle_max_ = 1000;
-  bool knows_demand_ = true;
   bool was_refused_ = false;  // A shovel that is needed now has found no memory.
 };
 
-/// Removes the policies and the upstream with which releases before 0.19 federated the queues.
-void remove_federation(Client& here, const VhostFilter& vhosts);
-/// Removes those and the shovels.
+/// Removes the shovels of a move.
 void remove_links(Client& here, const VhostFilter& vhosts);
 
 }  // namespace ctl

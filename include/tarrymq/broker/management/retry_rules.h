@@ -104,8 +104,6 @@ class RetryRuleOperations {
   virtual SettingLosses losses_to_policy(const std::string& vhost, const std::string& name) = 0;
   /// Any thread may call it. A missing queue has none.
   virtual SettingNames settings_of(const std::string& vhost, const std::string& queue) = 0;
-  /// Returns the rules that `protect` would convert. It visits no queue.
-  virtual std::vector<RetryRuleInfo> older_protections(const Scope& scope) = 0;
   /// Changes nothing, and visits every queue of the vhost.
   virtual Result<Protection, PeerError> plan_protection(const Login& login,
                                                         const ProtectRequest& request) = 0;

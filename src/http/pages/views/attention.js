@@ -48,7 +48,6 @@ const KINDS = {
   failing: ['Failing', (item) => (item.cause ? cause_page(item) : queue_tab('')(item))],
   paused: ['Paused', queue_tab('')],
   hidden: ['Other queues', () => undefined],
-  older_rule: ['Older rule', () => link(['retries'], { tab: 'rules' })],
 };
 
 export const kind_label = (kind) => KINDS[kind]?.[0] ?? kind;
