@@ -35,5 +35,5 @@ std::string_view tarry::built_in_zones_version() { return "@zone_version@"; }
 add_library(tarry_zones STATIC ${CMAKE_BINARY_DIR}/zones.cc)
 target_link_libraries(tarry_zones PRIVATE tarry_flags absl::time)
 # As units of their own, they stay out of the programs that need no time zones.
-set_source_files_properties(src/runtime/calendar_text.cc src/runtime/cron.cc src/runtime/zone_database.cc
+set_source_files_properties(src/runtime/calendar_text.cc src/broker/registry/cron.cc src/runtime/zone_database.cc
                             PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

@@ -9,8 +9,6 @@
 #include "http/json/cluster_view.h"
 #include "http/node/cluster.h"
 #include "http/node/page_login.h"
-#include "http/timeline/recorder.h"
-#include "http/watch/watch_book.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
@@ -120,12 +118,10 @@ std::optional<Response> route_refusal(Context& context, const Route& route,
 
 }  // namespace
 
-Context::Context(Management& management, const HttpSettings& settings)
-    : broker(management),
-      stuck_after_ms(settings.stuck_after_ms),
-      incident_quiet_ms(settings.incident_quiet_ms),
-      watches(std::make_shared<WatchBook>()),
-      node(settings.cluster == nullptr ? management.node->status().node
+Context::Context(Monitor& of_broker, const HttpSettings& settings)
+    : broker(of_broker.broker),
+      monitor(of_broker),
+      node(settings.cluster == nullptr ? broker.node->status().node
                                        : api_node_name(settings.cluster->status().node)),
       process(settings.process),
       cluster(settings.cluster),
@@ -135,16 +131,15 @@ bool Context::takes_tokens() const { return oauth != nullptr && oauth->takes_tok
 
 ManagementApi::~ManagementApi() = default;
 
-ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
-    : context_(broker, settings),
+ManagementApi::ManagementApi(Monitor& monitor, const HttpSettings& settings)
+    : context_(monitor, settings),
       local_names_(settings.allowed_hosts),
       lists_(settings.listings_max),
       scrapes_(settings.listings_max),
       gets_(settings.listings_max),
       searches_(settings.listings_max),
       connections_max_(settings.connections_max),
-      lead_check_(settings.lead_check),
-      recorder_(std::make_unique<Recorder>(context_, settings)) {
+      lead_check_(settings.lead_check) {
   if (settings.cluster != nullptr) secret_login_ = std::make_unique<SecretLogin>(settings);
   add_page_routes(router_, context_);
   add_page_login_routes(router_, context_, settings);
@@ -181,7 +176,7 @@ ManagementApi::ManagementApi(Management& broker, const HttpSettings& settings)
   add_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
   add_audit_routes(router_, context_);
-  add_timeline_route(router_, context_, recorder_->incidents());
+  add_timeline_route(router_, context_);
   add_log_routes(router_, context_);
   add_metrics_routes(router_, context_, Access::monitoring);
   add_process_routes(router_, context_);
@@ -256,7 +251,6 @@ void ManagementApi::stop_workers() {
   listing_workers_.stop();
   bulk_worker_.stop();
   auditor_.stop();
-  recorder_->stop();
 }
 
 Places* ManagementApi::places_for(Work work) {

@@ -2,8 +2,6 @@
 
 #include "http/api/api.h"
 #include "http/server/transport.h"
-#include "http/timeline/recorder.h"
-#include "tarrymq/broker/broker.h"
 
 namespace tarry {
 namespace {
@@ -11,8 +9,8 @@ namespace {
 /// Nothing but figures, to anyone.
 class MetricsApi final : public http::Api {
  public:
-  MetricsApi(Management& broker, const HttpSettings& settings)
-      : context_(broker, settings), scrapes_(settings.listings_max) {
+  MetricsApi(monitor::Monitor& monitor, const HttpSettings& settings)
+      : context_(monitor, settings), scrapes_(settings.listings_max) {
     http::add_metrics_routes(router_, context_, http::Access::anyone);
   }
   void admit(http::Request& head, Admitted done) override {
@@ -45,26 +43,18 @@ ManagementServer::ManagementServer(std::unique_ptr<Impl> impl) : impl_(std::move
 ManagementServer::~ManagementServer() { stop(); }
 
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
-    HttpSettings settings, Broker& broker) {
-  return start(std::move(settings), broker.management());
-}
-
-Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start(
-    HttpSettings settings, Management& management) {
-  auto api = std::make_unique<http::ManagementApi>(management, settings);
-  auto transport = settings.plain || settings.tls != nullptr
-                       ? http::Transport::start(settings, *api)
-                       : http::Transport::start_without_listeners(settings, *api);
+    HttpSettings settings, monitor::Monitor& monitor) {
+  auto api = std::make_unique<http::ManagementApi>(monitor, settings);
+  auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
   http::ManagementApi* const whole = api.get();
-  (*transport)->every(settings.sample_interval_ms, [whole] { whole->recorder().tick(); });
   auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport), whole});
   return std::unique_ptr<ManagementServer>(new ManagementServer(std::move(impl)));
 }
 
 Result<std::unique_ptr<ManagementServer>, std::string> ManagementServer::start_metrics(
-    HttpSettings settings, Management& management) {
-  auto api = std::make_unique<MetricsApi>(management, settings);
+    HttpSettings settings, monitor::Monitor& monitor) {
+  auto api = std::make_unique<MetricsApi>(monitor, settings);
   auto transport = http::Transport::start(settings, *api);
   if (!transport) return transport.error();
   auto impl = std::make_unique<Impl>(Impl{std::move(api), std::move(*transport)});

@@ -57,7 +57,7 @@ class StandbyApi final : public http::Api {
 
   /// It has the fields of both an error and a failed health check.
   http::Response unavailable() const {
-    const std::string why = http::why_not_confirming(cluster_.status());
+    const std::string why = why_not_confirming(cluster_.status());
     http::Response response = http::Response::json(
         http::Json{{"error", "no_leader"},
                    {"status", "failed"},

@@ -5,7 +5,7 @@
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/table_view.h"
-#include "tarrymq/runtime/convoy.h"
+#include "tarrymq/queue/convoy.h"
 #include "tarrymq/runtime/printable.h"
 
 namespace tarry::links {

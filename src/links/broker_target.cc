@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/runtime/only_queue.h"
+#include "tarrymq/amqp/only_queue.h"
 
 namespace tarry::links {
 namespace {

@@ -315,6 +315,7 @@ std::string Daemon::finish_import() {
 
 /// The server also records the timeline, so it runs even without a port.
 std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
+  if (settings_.http_port == 0 && !https_tls_) return {};
   HttpSettings http;
   http.binds = settings_.bind_addresses;
   http.port = static_cast<uint16_t>(settings_.http_port);
@@ -326,19 +327,13 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   http.process = operations_.get();
   http.lead_check = lead_check_of(*store_);
   http.plain = settings_.http_port != 0;
-  http.stuck_after_ms = settings_.stuck_after_ms;
   http.tls = https_tls_.get();
   http.tls_port = static_cast<uint16_t>(settings_.https_port);
   http.proxy_sources = &http_proxy_sources_;
   http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
   if (lead_) set_cluster_access(http, settings_, *lead_->control);
   if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);
-  http.incidents_max = settings_.incidents_max;
-  http.incident_quiet_ms = settings_.incident_quiet_ms;
-  http.incident_exchange = settings_.incident_exchange;
-  http.incident_vhost =
-      settings_.incident_vhost.empty() ? settings_.default_vhost : settings_.incident_vhost;
-  auto management = ManagementServer::start(http, *broker_);
+  auto management = ManagementServer::start(http, *monitor_);
   if (!management) return management.error();
   management_ = std::move(*management);
   if (http.plain) listeners.push_back({"http", settings_.bind_addresses, management_->port()});
@@ -357,7 +352,7 @@ std::string Daemon::listen_metrics(std::vector<ListenerInfo>& listeners) {
   http.connections_max = static_cast<uint32_t>(budget_.metrics_connections);
   http.listings_max = memory_.http_listings;
   if (lead_) set_cluster_access(http, settings_, *lead_->control);
-  auto metrics = ManagementServer::start_metrics(http, broker_->management());
+  auto metrics = ManagementServer::start_metrics(http, *monitor_);
   if (!metrics) return metrics.error();
   metrics_ = std::move(*metrics);
   listeners.push_back({"http/prometheus", settings_.bind_addresses, metrics_->port()});
@@ -401,7 +396,11 @@ std::string Daemon::listen() {
   // the sockets are there before HTTP, and clients are taken after it.
   std::vector<ListenerInfo> amqp, all;
   std::string error = listen_amqp(amqp);
-  if (error.empty()) error = listen_http(all);
+  if (!error.empty()) return error;
+  monitor_.reset(new monitor::Monitor{
+      broker_->management(), monitor_settings(settings_, lead_ ? lead_->control : nullptr)});
+  recorder_.emplace(*monitor_);
+  error = listen_http(all);
   if (error.empty()) error = listen_metrics(all);
   if (!error.empty()) return error;
   all.insert(all.end(), amqp.begin(), amqp.end());
@@ -560,6 +559,7 @@ void Daemon::close_clients() {
   if (std::exchange(clients_closed_, true)) return;
   if (listener_) listener_->stop();
   if (management_) management_->stop();
+  if (recorder_) recorder_->stop();
   if (metrics_) metrics_->stop();
   if (operations_) operations_->stop();
   if (started_) {
@@ -582,6 +582,8 @@ bool Daemon::stop() {
   for (auto& worker : workers_) worker->stop();
   management_.reset();
   metrics_.reset();
+  recorder_.reset();
+  monitor_.reset();
   operations_.reset();
   listener_.reset();
   broker_.reset();

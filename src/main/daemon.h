@@ -19,6 +19,7 @@
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
+#include "tarrymq/monitor/recorder.h"
 #include "tarrymq/net/listener.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/cluster_control.h"
@@ -145,6 +146,8 @@ class Daemon {
   bool draining_ = false;  // the AMQP ones are closed
   std::unique_ptr<AmqpListener> listener_;
   std::unique_ptr<Operations> operations_;  // called by the servers below
+  std::unique_ptr<monitor::Monitor> monitor_;
+  std::optional<monitor::Recorder> recorder_;
   std::unique_ptr<ManagementServer> management_, metrics_;
   std::future<Result<ImportReport, PeerError>> import_;  // valid while load_definitions runs
   bool has_definitions_ = false;

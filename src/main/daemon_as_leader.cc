@@ -33,7 +33,7 @@ void Daemon::adopt(PassedClient client) {
   const bool amqp = client.port == ClientPort::amqp || client.port == ClientPort::amqps;
   if (amqp && listener_)
     listener_->adopt(std::move(client));
-  else if (!amqp && management_ && settings_.http_port + settings_.https_port != 0)
+  else if (!amqp && management_)
     management_->adopt(std::move(client));
   else
     ::close(client.socket);  // The other node has a port that this one does not have.

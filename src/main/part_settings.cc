@@ -126,6 +126,16 @@ TrashBounds trash_bounds(const Settings& settings) {
           settings.trash_max_age_ms, settings.trash_keeps_discarded};
 }
 
+monitor::MonitorSettings monitor_settings(const Settings& settings, ClusterControl* cluster) {
+  return {.stuck_after_ms = settings.stuck_after_ms,
+          .incidents_max = settings.incidents_max,
+          .incident_quiet_ms = settings.incident_quiet_ms,
+          .incident_exchange = settings.incident_exchange,
+          .incident_vhost =
+              settings.incident_vhost.empty() ? settings.default_vhost : settings.incident_vhost,
+          .cluster = cluster};
+}
+
 void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control) {
   http.cluster = &control;
   http.login_failure_delay_ms = static_cast<uint32_t>(settings.login_failure_delay_ms);

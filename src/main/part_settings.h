@@ -9,6 +9,7 @@
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/io/tls.h"
+#include "tarrymq/monitor/monitor.h"
 #include "tarrymq/oauth/oauth.h"
 #include "tarrymq/settings/settings.h"
 #include "tarrymq/storage/store.h"
@@ -44,6 +45,8 @@ StoreOptions store_options(const Settings& settings, const MemoryBudget& memory,
 /// The data directory must exist.
 TrashBounds trash_bounds(const Settings& settings);
 
+/// `cluster` is null on a single node.
+monitor::MonitorSettings monitor_settings(const Settings& settings, ClusterControl* cluster);
 /// Lets an HTTP server show and command the cluster.
 void set_cluster_access(HttpSettings& http, const Settings& settings, ClusterControl& control);
 

@@ -5,8 +5,8 @@
 #include <string>
 #include <utility>
 
-#include "runtime/zone_database.h"
 #include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/zone_database.h"
 
 namespace tarry {
 namespace {

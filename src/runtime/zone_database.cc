@@ -1,4 +1,4 @@
-#include "runtime/zone_database.h"
+#include "tarrymq/runtime/zone_database.h"
 
 #include <absl/time/internal/cctz/include/cctz/zone_info_source.h>
 

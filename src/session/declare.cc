@@ -1,9 +1,9 @@
 #include "session/channel.h"
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/line_ends.h"
+#include "tarrymq/amqp/only_queue.h"
 #include "tarrymq/amqp/table_view.h"
-#include "tarrymq/runtime/convoy.h"
-#include "tarrymq/runtime/only_queue.h"
+#include "tarrymq/queue/convoy.h"
 
 namespace tarry {
 namespace {

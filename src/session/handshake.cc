@@ -1,5 +1,5 @@
 #include "session/connection_impl.h"
-#include "tarrymq/runtime/convoy.h"
+#include "tarrymq/queue/convoy.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/version.h"

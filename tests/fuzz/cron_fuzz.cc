@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/cron.h"
+#include "tarrymq/broker/cron.h"
 
 #include <algorithm>
 

@@ -62,4 +62,8 @@ std::optional<int64_t> integer_from_json(const nlohmann::json& value);
 /// Takes a list of texts, or one text with commas between the words.
 std::optional<std::vector<std::string>> words_from_json(const nlohmann::json& value);
 
+/// Names and headers come from clients, so this writes what is not UTF-8 in them as U+FFFD.
+std::string json_text(const nlohmann::json& value);
+nlohmann::json text_or_null(const std::string& text);
+
 }  // namespace tarry

@@ -11,13 +11,14 @@
 
 namespace tarry {
 
-class Broker;
 class ClusterControl;
 class LeadCheck;
-struct Management;
 class Networks;
 class OAuth;
 class ProcessOperations;
+namespace monitor {
+struct Monitor;
+}
 
 /// Where the management API listens, and its limits. From the daemon's settings.
 struct HttpSettings {
@@ -38,10 +39,8 @@ struct HttpSettings {
   uint64_t body_bytes_max = 64ull << 20;    // of definitions and messages; more: 413
   uint64_t small_body_bytes_max = 1 << 20;  // of all else; more: 413
   uint32_t connections_max = 1024;          // more: who lets it wait the longest is closed
-  uint64_t stuck_after_ms = 300'000;        // as the setting
   uint32_t listings_max = 8;                // long answers of one kind at once; more wait
   uint32_t hang_up_check_ms = 1'000;        // how often it looks whether their clients have left
-  uint32_t sample_interval_ms = 5'000;      // between two points of rates and charts
   ProcessOperations* process = nullptr;     // backup, drain; outlives the server. Null: none
   uint32_t stop_patience_ms = 2'000;        // for the requests that are being answered at a stop
   bool keep_alive = true;             // If it is false, each connection ends after one request.
@@ -51,9 +50,6 @@ struct HttpSettings {
   std::vector<std::string> allowed_hosts{};  // These count as names of this machine.
   // The settings of these names also apply to wrong guesses of the cluster's secret.
   uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;
-  // These are the daemon's settings of the same names.
-  uint64_t incidents_max = 2000, incident_quiet_ms = 300'000;
-  std::string incident_exchange{}, incident_vhost{};
 };
 
 /// The HTTP management API (RabbitMQ's paths and fields, and our own beside them) on a thread of
@@ -62,14 +58,12 @@ struct HttpSettings {
 class ManagementServer {
  public:
   /// Listens at every address, or nowhere: the error is one line that names the address and the
-  /// cause. `broker` outlives the server. Without `plain` and `tls`, it only records the timeline.
+  /// cause. The monitor and its broker outlive the server.
   static Result<std::unique_ptr<ManagementServer>, std::string> start(HttpSettings settings,
-                                                                      Broker& broker);
-  static Result<std::unique_ptr<ManagementServer>, std::string> start(HttpSettings settings,
-                                                                      Management& management);
+                                                                      monitor::Monitor& monitor);
   /// Figures for Prometheus alone (/metrics and below), for who can reach the port: no log-in.
   static Result<std::unique_ptr<ManagementServer>, std::string> start_metrics(
-      HttpSettings settings, Management& management);
+      HttpSettings settings, monitor::Monitor& monitor);
   ~ManagementServer();  // stops
   ManagementServer(const ManagementServer&) = delete;
   ManagementServer& operator=(const ManagementServer&) = delete;

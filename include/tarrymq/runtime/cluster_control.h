@@ -90,6 +90,16 @@ struct ClusterStatus {
   std::optional<uint64_t> upgradable_ms;
 };
 
+/// Returns a sentence that says why this node cannot confirm messages, or "" if it can.
+inline std::string why_not_confirming(const ClusterStatus& status) {
+  if (status.confirming) return "";
+  if (!status.waiting_for.empty()) return status.waiting_for;
+  if (status.role == NodeRole::leader) return "Too few nodes are in sync to confirm messages.";
+  return status.leader.empty() ? "The cluster has no leader."
+                               : "Node " + status.node + " cannot pass clients on to the leader " +
+                                     status.leader + ".";
+}
+
 /// Any thread may call it, and no call blocks.
 class ClusterControl {
  public:

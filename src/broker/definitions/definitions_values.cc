@@ -123,6 +123,12 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
   return out;
 }
 
+std::string json_text(const json& value) {
+  return value.dump(-1, ' ', false, json::error_handler_t::replace);
+}
+
+json text_or_null(const std::string& text) { return text.empty() ? json() : json(text); }
+
 json to_json(const RetryOverride& changes) { return to_json(retry_values_of(changes)); }
 
 Result<void, std::string> read_rule_settings(const json& object, RetryRuleInfo& rule) {

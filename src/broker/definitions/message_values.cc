@@ -5,10 +5,10 @@
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/broker/cron.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/cron.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/retry_names.h"
 

@@ -1,9 +1,9 @@
 #pragma once
 
 #include "broker/registry/registry.h"
+#include "tarrymq/broker/cron.h"
 #include "tarrymq/broker/schedule.h"
 #include "tarrymq/runtime/clock.h"
-#include "tarrymq/runtime/cron.h"
 
 // The caller of each function holds the registry's lock, which is exclusive for a change.
 namespace tarry {

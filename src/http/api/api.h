@@ -1,12 +1,10 @@
 #pragma once
 
 #include <functional>
-#include <mutex>
 #include <string>
 #include <string_view>
 
 #include "http/api/auditor.h"
-#include "http/api/history.h"
 #include "http/server/local_names.h"
 #include "http/server/message.h"
 #include "http/server/places.h"
@@ -14,6 +12,7 @@
 #include "http/server/worker_pool.h"
 #include "tarrymq/broker/management.h"
 #include "tarrymq/broker/process_operations.h"
+#include "tarrymq/monitor/monitor.h"
 
 namespace tarry {
 class ClusterControl;
@@ -24,37 +23,30 @@ struct HttpSettings;
 
 namespace tarry::http {
 
-class Recorder;
+using namespace monitor;  // The API shows most of what that module has.
+
 class SecretLogin;
-class WatchBook;
 
 /// What every controller has at hand. The server's thread and the workers share it.
 struct Context {
-  Context(Management& management, const HttpSettings& settings);
+  Context(Monitor& of_broker, const HttpSettings& settings);
   bool takes_tokens() const;
 
   Management& broker;
-  uint64_t stuck_after_ms, incident_quiet_ms;
-  HistoryBook history;
-  const std::shared_ptr<WatchBook> watches;
+  Monitor& monitor;
   std::string node;  // the name of this node in the API, such as "tarrymq@localhost"
   ProcessOperations* process = nullptr;  // null: there is none around the broker
   ClusterControl* cluster = nullptr;     // null on a single node
   OAuth* oauth = nullptr;                // may be null
-  /// Tells the recorder, if there is one. A copy may outlive the context.
-  std::function<void(const std::string&)> vhost_deleted;
-  std::mutex notification_mutex;     // guards what follows
-  std::string notification_problem;  // why incidents cannot be published, or ""
 };
 
 /// The management API: the table of routes, and who may pass.
 class ManagementApi final : public Api {
  public:
-  ManagementApi(Management& broker, const HttpSettings& settings);
+  ManagementApi(Monitor& monitor, const HttpSettings& settings);
   ~ManagementApi() override;
   void admit(Request& head, Admitted done) override;
   void serve(std::shared_ptr<Request> request, Responder responder) override;
-  Recorder& recorder() { return *recorder_; }
   /// Waits for the work that is running, and drops the rest.
   void stop_workers();
   const std::vector<Route>& routes() const { return router_.routes(); }
@@ -73,10 +65,17 @@ class ManagementApi final : public Api {
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
   Auditor auditor_{context_, router_};
-  const std::unique_ptr<Recorder> recorder_;
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.
 };
+
+/// Gives `then` the answer of GET /api/attention.
+void with_attention(Context& context, const Request& request, const Responder& responder,
+                    std::function<void(const Json&)> then);
+/// Lets the monitor go on where a request is served.
+inline Later later_of(const Responder& responder) {
+  return [responder](std::function<void()> work) { responder.go_on_later(std::move(work)); };
+}
 
 /// Reports whether the body of a get asks only to look at the messages.
 bool get_only_looks(const Request& request);
@@ -114,6 +113,7 @@ void add_oauth_check_route(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);
 void add_limit_routes(Router& router, Context& context);
 void add_audit_routes(Router& router, Context& context);
+void add_timeline_route(Router& router, Context& context);
 void add_log_routes(Router& router, Context& context);
 void add_metrics_routes(Router& router, Context& context, Access access);
 void add_process_routes(Router& router, Context& context);

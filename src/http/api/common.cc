@@ -153,12 +153,6 @@ Scope VhostFilter::scope(std::string vhost) const {
   return sees_all_ ? Scope{std::move(vhost)} : scope_of(login_of(caller_), std::move(vhost));
 }
 
-std::string counted(uint64_t count, const char* one, const char* many) {
-  std::string digits = std::to_string(count);
-  for (size_t at = digits.size(); at > 3;) digits.insert(at -= 3, ",");
-  return digits + " " + (count == 1 ? one : many);
-}
-
 Response error_response(const PeerError& error) {
   switch (error.code) {
     case 403:

@@ -27,8 +27,8 @@ inline std::string exchange_of_path(const std::string& name) {
   return without_line_ends(name) == kDefaultExchange ? "" : name;
 }
 
+using tarry::login_of;
 Login login_of(const Request& request);
-inline Login login_of(const Caller& caller) { return {.user = caller.user, .token = caller.token}; }
 bool is_own(const Caller& caller, const ConnectionInfo& connection);
 /// Returns the local user who is to own a link or a schedule: the one in the query, or the caller.
 Result<std::string, Response> owner_for(Context& context, const Request& request);
@@ -145,8 +145,6 @@ class BodyReader {
   std::optional<std::string> reason_;
 };
 
-/// Returns "1 dead letter" or "1,050 dead letters".
-std::string counted(uint64_t count, const char* one, const char* many);
 /// 2026-11-30T12:00:00.000 (UTC) of ms since 1970.
 std::string utc_text(int64_t ms);
 /// idle_since, as RabbitMQ writes instants, of what has done nothing for a second or more; of what

@@ -1,11 +1,8 @@
 // The wait that a user allows a queue, and the mute of a queue or an exchange.
-#include "http/failures/alerts.h"
-
 #include <cmath>
 
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
-#include "http/watch/watch_book.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/parameters.h"
@@ -48,12 +45,14 @@ Result<AlertTarget, Response> target_of(Context& context, const Request& request
 
 /// A mute that is over is as good as none.
 AlertSettings present_settings(Context& context, const AlertTarget& target) {
-  const AlertSettings stored = alert_settings(context, target.component, target.vhost, target.name);
-  return stored.is_muted_at(present_ms(context)) ? stored : AlertSettings{stored.max_wait_ms};
+  const AlertSettings stored =
+      alert_settings(context.monitor, target.component, target.vhost, target.name);
+  return stored.is_muted_at(present_ms(context.monitor)) ? stored
+                                                         : AlertSettings{stored.max_wait_ms};
 }
 
 Json usual_json(Context& context, const AlertTarget& target) {
-  const auto watch = target.key ? context.watches->find(*target.key) : std::nullopt;
+  const auto watch = target.key ? context.monitor.watches.find(*target.key) : std::nullopt;
   if (!watch) return {};
   const auto share = [](const ShareGauge& gauge) {
     const double value = std::min(gauge.usual.value(), 1.0);
@@ -101,7 +100,7 @@ void change_alerts(Context& context, std::shared_ptr<Request> request, Responder
   AlertSettings settings;
   if (request->method == Method::put) {
     settings = present_settings(context, *target);
-    read_changes(reader, present_ms(context), settings);
+    read_changes(reader, present_ms(context.monitor), settings);
     if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   }
   ParameterOperations& parameters = *context.broker.parameters;
@@ -135,22 +134,6 @@ void word_alerts(AuditEvent& event, const Request& request, const Json& body, bo
 }
 
 }  // namespace
-
-AlertSettings alert_settings(Context& context, const char* component, const std::string& vhost,
-                             const std::string& name) {
-  const auto stored = context.broker.parameters->find(component, vhost, name);
-  if (!stored) return {};
-  const auto settings = AlertSettings::from_json_text(stored->value_json);
-  return settings ? *settings : AlertSettings{};
-}
-
-void apply_mute(Context& context, const char* component, const std::string& name,
-                Concern& concern) {
-  if (!concern.needs_action) return;
-  concern.is_muted =
-      alert_settings(context, component, concern.vhost, name).is_muted_at(present_ms(context));
-  concern.needs_action = !concern.is_muted;
-}
 
 void add_alert_routes(Router& router, Context& context) {
   const Routes show{router, context, "Broker"},

@@ -3,11 +3,11 @@
 #include <set>
 
 #include "http/api/common.h"
-#include "http/failures/concerns.h"
 #include "http/json/filter_json.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/records.h"
 #include "tarrymq/broker/management/retry_rules.h"
+#include "tarrymq/monitor/concerns.h"
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/shell_word.h"
 
@@ -102,13 +102,15 @@ void with_attention(Context& context, const Request& request, const Responder& r
                     std::function<void(const Json&)> then) {
   const auto urgent = std::make_shared<UrgentConcerns>();
   const TakeConcern take = [urgent](Concern concern) { urgent->add(std::move(concern)); };
-  find_node_concerns(context, request.caller, request.scope_vhost, context.broker.node->status(),
-                     take);
+  find_node_concerns(context.monitor, request.caller, request.scope_vhost,
+                     context.broker.node->status(), take);
   find_hidden_queues(context, request, take);
-  find_queue_concerns(context, {login_of(request), request.scope_vhost}, responder, take,
-                      [&context, urgent, then = std::move(then)] {
-                        then(urgent->answer(context.broker.node->time_of_day()));
-                      });
+  const auto done = [&context, urgent, responder, then](const Result<void, PeerError>& found) {
+    if (!found) return responder.send(error_response(found.error()));
+    then(urgent->answer(context.broker.node->time_of_day()));
+  };
+  find_queue_concerns(context.monitor, {login_of(request), request.scope_vhost},
+                      later_of(responder), take, done);
 }
 
 void add_attention_routes(Router& router, Context& context) {

@@ -173,7 +173,7 @@ void change_exception(Context& context, std::shared_ptr<Request> request, Respon
 void pause_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kNoteBytesMax = 1024;
   BodyReader reader(*request);
-  Pause pause{reader.text("note"), present_ms(context)};
+  Pause pause{reader.text("note"), present_ms(context.monitor)};
   if (pause.note.size() > kNoteBytesMax) reader.fail("'note' must have at most 1024 bytes");
   if (reader.has("duration")) {
     pause.until_ms = pause.since_ms + read_duration_ms(reader, "duration", {.bare_unit_ms = 1});

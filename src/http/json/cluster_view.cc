@@ -69,15 +69,6 @@ const char* role_name(NodeRole role) {
   return role == NodeRole::leader ? "leader" : role == NodeRole::follower ? "follower" : "waiting";
 }
 
-std::string why_not_confirming(const ClusterStatus& status) {
-  if (status.confirming) return "";
-  if (!status.waiting_for.empty()) return status.waiting_for;
-  if (status.role == NodeRole::leader) return "Too few nodes are in sync to confirm messages.";
-  return status.leader.empty() ? "The cluster has no leader."
-                               : "Node " + status.node + " cannot pass clients on to the leader " +
-                                     status.leader + ".";
-}
-
 Json cluster_json(const ClusterStatus& status) {
   Json members = Json::array();
   for (const ClusterMember& member : status.members) members.push_back(cluster_member_json(member));

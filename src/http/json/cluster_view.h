@@ -19,9 +19,6 @@ const ClusterMember* find_member(const ClusterStatus& status, std::string_view n
 Json member_names_json(const ClusterStatus& status, bool only_running);
 const char* role_name(NodeRole role);
 
-/// Returns a sentence that says why this node cannot confirm messages, or "" if it can.
-std::string why_not_confirming(const ClusterStatus& status);
-
 Json cluster_json(const ClusterStatus& status);
 
 }  // namespace tarry::http

@@ -7,7 +7,7 @@ namespace tarry::http {
 
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader) {
   auto filter =
-      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context));
+      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context.monitor));
   if (filter) return std::move(*filter);
   reader.fail("filter: " + filter.error());
   return {};
@@ -27,7 +27,7 @@ MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyRead
   if (or_held && queues > 1)
     reader.fail("filter: 'in_queue' may be given only once, and not with 'queue'");
   auto filter =
-      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context));
+      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context.monitor));
   if (filter) return std::move(*filter);
   const bool lists_keys = filter.error().find("valid keys: ") != std::string::npos;
   reader.fail("filter: " + filter.error() + (lists_keys ? ", in_queue" : ""));
@@ -124,10 +124,6 @@ std::optional<double> read_rate(BodyReader& reader) {
   return std::nullopt;
 }
 
-uint64_t present_ms(Context& context) {
-  return context.broker.node->time_of_day().from_broker_ms(context.broker.node->now().ceil_ms());
-}
-
 std::string typed_text(const BodyReader& reader, const char* key) {
   const Json value = reader.body().value(key, Json());
   if (value.is_string()) return value.get<std::string>();
@@ -145,7 +141,7 @@ bool query_instant(Context& context, const Request& request, const char* key, To
                    std::optional<uint64_t>& out, std::string& error) {
   const std::string* text = request.query_value(key);
   if (text == nullptr) return true;
-  out = parse_instant_ms(*text, present_ms(context), towards);
+  out = parse_instant_ms(*text, present_ms(context.monitor), towards);
   if (!out) error = "'" + std::string(key) + "' must be " + std::string(kInstantForm);
   return out.has_value();
 }

@@ -35,8 +35,6 @@ Result<WaitingAct, Response> read_action(const Request& request, const std::stri
 /// Words the audit entry of that action.
 void word_action(AuditEvent& event, const Request& request, const Json& body, bool is_shown);
 
-inline Json text_or_null(const std::string& text) { return text.empty() ? Json() : Json(text); }
-
 /// Fails the reader if the terms are no valid filter.
 MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader);
 /// Also takes `in_queue`, which it returns as `queue`, and then sets `or_held`.
@@ -53,8 +51,6 @@ bool read_dry_run(const Request& request, BodyReader& reader);
 void note_unreadable(uint64_t queues, std::vector<std::string>& problems);
 /// Reads `rate` as a number of messages a second.
 std::optional<double> read_rate(BodyReader& reader);
-/// Returns the time of day in milliseconds.
-uint64_t present_ms(Context& context);
 /// Returns a field as the parsers of times take it, whether it is a number or a string.
 std::string typed_text(const BodyReader& reader, const char* key);
 /// Reads a number or a text. It fails the reader if the field is missing or wrong.

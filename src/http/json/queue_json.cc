@@ -107,7 +107,7 @@ void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, cons
   const QueueNumbers& numbers = queue.numbers;
   const QueueValues values =
       queue.internal ? internal_queue_values(numbers) : queue_values(numbers);
-  const auto view = context.history.look(queue.id, values, stats_now());
+  const auto view = context.monitor.history.look(queue.id, values, stats_now());
   out.lazy("message_stats", [&] {
     return message_stats_json(numbers, view, range.msg_rates, fields, queue.internal);
   });

@@ -12,7 +12,7 @@ StreamPoint read_point(Context& context, BodyReader& reader, const char* key,
   // An age is stored in whole seconds, so any other becomes a time. A number is never a time here.
   const auto age_ms = parse_duration_ms(text, kStreamAgeRule);
   if (age_ms && *age_ms % 1000 == 0) return {StreamPoint::Kind::age, *age_ms};
-  const auto ms = parse_instant_ms(text, present_ms(context));
+  const auto ms = parse_instant_ms(text, present_ms(context.monitor));
   if (ms && text.find_first_not_of("0123456789 \t\r\n") != text.npos)
     return {StreamPoint::Kind::time, *ms};
   reader.fail("'" + std::string(key) +

@@ -4,12 +4,12 @@
 #include <string>
 
 #include "http/api/common.h"
-#include "http/api/node_figures.h"
-#include "http/json/cluster_name.h"
 #include "http/metrics/cluster_metrics.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/management/users.h"
+#include "tarrymq/monitor/cluster_name.h"
+#include "tarrymq/monitor/node_figures.h"
 #include "tarrymq/runtime/limit_hits.h"
 
 namespace tarry::http {
@@ -43,7 +43,7 @@ class TwoNameWriter {
 /// Dashboards join every other metric with these, so all three routes have them.
 void put_identity(MetricsText& out, Context& context, const OverviewInfo& info,
                   const MetricSelection& selection) {
-  const std::string cluster = cluster_name(context, info);
+  const std::string cluster = cluster_name(context.monitor, info);
   const char* endpoint = selection.detailed()                        ? "detailed"
                          : selection.wants(metric_group::kPerObject) ? "per-object"
                                                                      : "aggregated";
@@ -56,7 +56,7 @@ void put_identity(MetricsText& out, Context& context, const OverviewInfo& info,
             1,
             {{"rabbitmq_node", context.node},
              {"rabbitmq_cluster", cluster},
-             {"rabbitmq_cluster_permanent_id", default_cluster_name(context, info)},
+             {"rabbitmq_cluster_permanent_id", default_cluster_name(context.monitor, info)},
              {"rabbitmq_endpoint", endpoint}});
   if (!selection.detailed()) put_own_identity(out, info.version, context.node, cluster);
 }
@@ -215,7 +215,7 @@ void put_broker_metrics(MetricsText& out, Context& context, const OverviewInfo& 
   if (!selection.wants(metric_group::kWholeBroker | metric_group::kNodeUse |
                        metric_group::kNodeLimits | metric_group::kNodeDisk))
     return;
-  const NodeFigures node = node_figures(context);
+  const NodeFigures node = node_figures(context.monitor);
   put_resources(out, info, node, selection);
   if (selection.detailed()) return;
   put_object_counts(TwoNameWriter(out, selection), info);

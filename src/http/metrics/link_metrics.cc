@@ -2,9 +2,9 @@
 
 #include <array>
 
-#include "http/json/link_view.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/links.h"
+#include "tarrymq/monitor/link_view.h"
 
 namespace tarry::http {
 namespace {

@@ -57,7 +57,7 @@ void send_selected_metrics(Context& context, const OverviewInfo& info,
   add_link_series(context.broker, selection, series);
   add_client_series(context.broker, selection, series);
   add_login_source_series(context.broker, selection, series);
-  look_at_readers(context.broker, responder, std::move(streams),
+  look_at_readers(context.broker, later_of(responder), std::move(streams),
                   [responder, selection, text = head.text(),
                    series = std::move(series)](const std::vector<StreamReaders>& found) mutable {
                     add_reader_series(found, selection, series);

@@ -4,11 +4,11 @@
 #include <vector>
 
 #include "http/api/api.h"
-#include "http/api/stream_looks.h"
 #include "http/metrics/metric_selection.h"
 #include "http/metrics/metrics_series.h"
 #include "http/metrics/metrics_text.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/monitor/stream_looks.h"
 
 namespace tarry::http {
 

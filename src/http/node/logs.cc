@@ -2,7 +2,7 @@
 #include <set>
 
 #include "http/api/common.h"
-#include "http/api/log_readers.h"
+#include "tarrymq/monitor/log_readers.h"
 
 namespace tarry::http {
 namespace {
@@ -27,7 +27,7 @@ Response logs(Context& context, const Request& request) {
   Json lines = Json::array();
   std::string text;
   const auto may_see = [&](const LogReaders& readers) {
-    return is_among(context, request.caller, readers);
+    return is_among(context.monitor, request.caller, readers);
   };
   for (const LogLine& line : recent_log_lines(*after, *count, level, may_see)) {
     if (line.number > last || (!category.empty() && line.category != category)) continue;

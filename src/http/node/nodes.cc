@@ -6,10 +6,10 @@
 #include <thread>
 
 #include "http/api/common.h"
-#include "http/api/node_figures.h"
 #include "http/json/cluster_view.h"
 #include "http/json/exchange_types.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/monitor/node_figures.h"
 
 namespace tarry::http {
 namespace {
@@ -27,9 +27,10 @@ Json applications_json(const std::string& version) {
 
 Json node_json(Context& context, const StatsRange& range) {
   const OverviewInfo info = context.broker.node->overview({});
-  const NodeFigures f = node_figures(context);
-  const auto view = context.history.look(kNodeThing, node_values(context), stats_now());
-  const auto all = context.history.look(kOverviewThing, overview_values(info), stats_now());
+  const NodeFigures f = node_figures(context.monitor);
+  const auto view =
+      context.monitor.history.look(kNodeThing, node_values(context.monitor), stats_now());
+  const auto all = context.monitor.history.look(kOverviewThing, overview_values(info), stats_now());
   Json out{
       {"name", context.node},
       {"type", "disc"},
@@ -85,7 +86,7 @@ Json node_json(Context& context, const StatsRange& range) {
 /// What is known of where the memory goes: messages in queues' tails, and the rest. RabbitMQ's
 /// other parts are there with 0: its tools take an answer without them for none.
 Json memory_json(Context& context) {
-  const NodeFigures figures = node_figures(context);
+  const NodeFigures figures = node_figures(context.monitor);
   const uint64_t total = figures.memory_bytes;
   const uint64_t queues =
       std::min(total, context.broker.node->overview({}).totals[Figure::memory_bytes]);

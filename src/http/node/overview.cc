@@ -1,10 +1,10 @@
 // The broker as a whole.
 #include "http/api/common.h"
-#include "http/json/cluster_name.h"
 #include "http/json/exchange_types.h"
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/monitor/cluster_name.h"
 #include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/version.h"
@@ -61,7 +61,7 @@ Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook
            {"rabbitmq_version", kCompatibleVersion},
            {"erlang_version", ""},  // tools that list versions take none for a fault
            {"erlang_full_version", ""},
-           {"cluster_name", cluster_name(context, info)},
+           {"cluster_name", cluster_name(context.monitor, info)},
            {"node", context.node},
            {"uptime", info.uptime_ms},
            {"rates_mode", "basic"},
@@ -120,7 +120,7 @@ Response get_overview(Context& context, const Request& request) {
                                              : tenant_thing(view_of(request.caller));
   const auto all = overview_values(info);
   const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
-  const auto view = context.history.look(thing, values, stats_now());
+  const auto view = context.monitor.history.look(thing, values, stats_now());
   return object_response(request, [&](const Fields&) {
     return overview_json(context, info, view, request.caller, whole, *range);
   });
@@ -137,7 +137,7 @@ void put_cluster_name(Context& context, std::shared_ptr<Request> request, Respon
 Response get_cluster_name(Context& context, const Request&) {
   static const std::string kProcessId = random_name(16);
   Response response =
-      Response::json(Json{{"name", cluster_name(context, context.broker.node->status())}});
+      Response::json(Json{{"name", cluster_name(context.monitor, context.broker.node->status())}});
   // The body stays one that PUT takes.
   response.headers.emplace_back("X-Tarry-Cluster-Id", context.cluster == nullptr
                                                           ? kProcessId

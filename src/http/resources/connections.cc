@@ -61,8 +61,8 @@ Json connection_json(Context& context, const ConnectionFigures& connection, cons
   out.put("send_cnt", connection.sends.load(std::memory_order_relaxed));
   out.put("send_pend", connection.unsent_bytes.load(std::memory_order_relaxed));
   if (fields.wants("recv_oct_details") || fields.wants("send_oct_details")) {
-    const auto view = context.history.look(connection_thing(connection),
-                                           connection_values(connection), stats_now());
+    const auto view = context.monitor.history.look(connection_thing(connection),
+                                                   connection_values(connection), stats_now());
     out.put("recv_oct_details", details_json(view, kRecvOct, range));
     out.put("send_oct_details", details_json(view, kSendOct, range));
   }
@@ -101,8 +101,8 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   });
   out.lazy("message_stats", [&] {
     const auto values = channel_values(channel);
-    const auto view =
-        context.history.look(channel_thing(connection, channel.number), values, stats_now());
+    const auto view = context.monitor.history.look(channel_thing(connection, channel.number),
+                                                   values, stats_now());
     Json stats = Json::object();
     for (size_t i = 0; i < values.size(); ++i) {
       stats[kChannelStats[i].name] = values[i];

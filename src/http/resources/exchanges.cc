@@ -6,8 +6,8 @@ namespace tarry::http {
 namespace {
 
 Json exchange_stats_json(Context& context, const ExchangeInfo& exchange, HistoryRange range) {
-  const auto view = context.history.look(exchange_thing(exchange.vhost, exchange.name),
-                                         exchange_values(exchange), stats_now());
+  const auto view = context.monitor.history.look(exchange_thing(exchange.vhost, exchange.name),
+                                                 exchange_values(exchange), stats_now());
   return Json{{"publish_in", exchange.published_in},
               {"publish_in_details", details_json(view, kPublishIn, range)},
               {"publish_out", exchange.published_out},

@@ -5,10 +5,10 @@
 #include <array>
 
 #include "http/api/common.h"
-#include "http/api/log_readers.h"
-#include "http/json/link_view.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/monitor/link_view.h"
+#include "tarrymq/monitor/log_readers.h"
 
 namespace tarry::http {
 namespace {
@@ -101,7 +101,7 @@ std::vector<LinkStatus> visible_links(Context& context, const Request& request,
   for (LinkStatus& link : links) {
     if (request.caller.administrator() || request.caller.is(link.owner))
       link.target.uri += link.target.path;
-    link.last_error = last_error_for(context, request.caller, link);
+    link.last_error = last_error_for(context.monitor, request.caller, link);
   }
   return links;
 }

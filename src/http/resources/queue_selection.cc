@@ -43,7 +43,7 @@ SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
 
 /// `of_internal` is the figure whose history an internal queue shows in this field, if it has it.
 SortKey key_of_rate(Context& context, Figure figure, std::optional<Figure> of_internal) {
-  return {[&history = context.history, figure, has_it = of_internal.has_value(),
+  return {[&history = context.monitor.history, figure, has_it = of_internal.has_value(),
            position = history_position(figure),
            internal_position = history_position(of_internal.value_or(figure)),
            now = stats_now()](const QueueSummary& queue) {

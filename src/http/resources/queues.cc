@@ -1,13 +1,13 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include "tarrymq/broker/management/queues.h"
 #include "http/api/common.h"
-#include "http/failures/concerns.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
 #include "http/resources/queue_selection.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/flows.h"
+#include "tarrymq/monitor/concerns.h"
 
 namespace tarry::http {
 namespace {

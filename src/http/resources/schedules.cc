@@ -3,7 +3,7 @@
 
 #include "http/api/common.h"
 #include "http/json/filter_json.h"
-#include "tarrymq/runtime/cron.h"
+#include "tarrymq/broker/cron.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
@@ -101,7 +101,8 @@ Response preview_schedule(Context& context, const Request& request) {
   if (std::string error; !query_number(request, "count", 1, 100, count, error))
     return Response::bad_request(error);
   const std::string after = request.query_text("after");
-  auto at = parse_instant_ms(after.empty() ? "now" : after, present_ms(context), Towards::future);
+  auto at =
+      parse_instant_ms(after.empty() ? "now" : after, present_ms(context.monitor), Towards::future);
   if (!at) return Response::bad_request("'after' must be " + std::string(kInstantForm));
   Json turns = Json::array(), local_times = Json::array();
   for (at = cron->next_after(*at); at && turns.size() < count.value_or(5);

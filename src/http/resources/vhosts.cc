@@ -34,7 +34,7 @@ Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
   out.lazy("cluster_state", [&] { return vhost_states_json(context); });
   out.put("queues", vhost.queues);
   const auto values = queue_values(vhost.totals);
-  const auto view = context.history.look(vhost_thing(vhost.name), values, stats_now());
+  const auto view = context.monitor.history.look(vhost_thing(vhost.name), values, stats_now());
   const Json totals = totals_json(&FigureRow::details, vhost.totals, view, range.lengths);
   for (const auto& [name, value] : totals.items()) out.put(name.c_str(), value);
   out.lazy("message_stats",
@@ -109,8 +109,8 @@ Response get_vhost(Context& context, const Request& request) {
 }
 
 void delete_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.vhosts->remove(request->capture(0), [deleted = context.vhost_deleted, request,
-                                                      responder](const auto& result) {
+  context.broker.vhosts->remove(request->capture(0), [deleted = context.monitor.vhost_deleted,
+                                                      request, responder](const auto& result) {
     if (result && deleted) deleted(request->capture(0));
     no_content(responder)(result);
   });

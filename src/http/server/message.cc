@@ -4,10 +4,6 @@
 
 namespace tarry::http {
 
-bool Caller::has_tag(std::string_view tag) const {
-  return std::find(tags.begin(), tags.end(), tag) != tags.end();
-}
-
 const std::string* Request::query_value(std::string_view name) const {
   for (const auto& [key, value] : query) {
     if (key == name) return &value;
@@ -21,10 +17,6 @@ std::string Request::query_text(std::string_view name, const char* fallback) con
 }
 
 bool Request::query_flag(std::string_view name) const { return query_text(name) == "true"; }
-
-std::string json_text(const Json& value) {
-  return value.dump(-1, ' ', false, Json::error_handler_t::replace);
-}
 
 Response Response::json(const Json& value, int status) {
   return {status, "application/json", json_text(value), {}};

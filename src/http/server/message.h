@@ -11,6 +11,8 @@
 #include <vector>
 
 #include "http/server/url.h"
+#include "tarrymq/broker/caller.h"
+#include "tarrymq/broker/json_values.h"
 
 namespace tarry {
 struct TokenGrant;
@@ -21,21 +23,6 @@ namespace tarry::http {
 using Json = nlohmann::json;
 
 enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as get
-
-/// Who asks, once logged in. Tags as RabbitMQ has them.
-struct Caller {
-  std::string user;
-  std::vector<std::string> tags;
-  std::shared_ptr<const TokenGrant> token{};  // null for a local user
-
-  /// A local user and the user of a token are two accounts, even if they have one name.
-  bool is(std::string_view local_user) const { return local_user == user && !token; }
-  bool has_tag(std::string_view tag) const;
-  bool administrator() const { return has_tag("administrator"); }
-  bool monitoring() const { return administrator() || has_tag("monitoring"); }
-  bool policymaker() const { return administrator() || has_tag("policymaker"); }
-  bool any_tag() const { return monitoring() || policymaker() || has_tag("management"); }
-};
 
 /// What a handler tells the auditor before it answers.
 struct AuditNote {
@@ -107,10 +94,6 @@ struct Response {
     return error(403, "not_authorised", reason);
   }
 };
-
-/// As it goes out: names and headers come from clients, and what is no UTF-8 of them shows as
-/// U+FFFD.
-std::string json_text(const Json& value);
 
 /// Where an answer goes. May be called from any thread, once; a copy that is dropped is nothing,
 /// the last one dropped without an answer is a 500. An answer to a connection that is gone goes

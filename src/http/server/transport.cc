@@ -96,8 +96,7 @@ struct Transport::Impl {
   Impl(const HttpSettings& settings, Api& api)
       : core(std::make_shared<Core>(settings, api)),
         until_stop(core->io.get_executor()),
-        patience(core->io),
-        tick(core->io) {}
+        patience(core->io) {}
 
   /// Returns the port, which is any free one if 0 is wanted.
   Result<uint16_t, std::string> listen(uint16_t wanted, const char* setting, const TlsContext* tls);
@@ -106,14 +105,11 @@ struct Transport::Impl {
   bool make_room();
   void start_thread();
   void stop_on_thread();
-  void wait_for_tick(std::chrono::milliseconds interval, const std::function<void()>& work);
   void wait_for_connections(std::chrono::steady_clock::time_point deadline);
 
   std::shared_ptr<Core> core;
   asio::executor_work_guard<asio::io_context::executor_type> until_stop;
   asio::steady_timer patience;
-  asio::steady_timer tick;
-  std::chrono::steady_clock::time_point next_tick;
   std::chrono::steady_clock::time_point say_again{};
   std::vector<std::unique_ptr<Listener>> listeners;
   uint16_t port = 0, tls_port = 0;
@@ -191,21 +187,9 @@ bool Transport::Impl::make_room() {
   return any;
 }
 
-void Transport::Impl::wait_for_tick(std::chrono::milliseconds interval,
-                                    const std::function<void()>& work) {
-  next_tick = std::max(next_tick + interval, std::chrono::steady_clock::now());
-  tick.expires_at(next_tick);
-  tick.async_wait([this, interval, work](error_code ec) {
-    if (ec || core->stopping) return;
-    wait_for_tick(interval, work);
-    work();
-  });
-}
-
 void Transport::Impl::stop_on_thread() {
   core->stopping = true;
   until_stop.reset();
-  tick.cancel();
   error_code ignored;  // a listener that is closed already is what we want
   for (auto& listener : listeners) {
     (void)listener->acceptor.close(ignored);
@@ -270,13 +254,6 @@ void Transport::abort_clients_of(const std::string& node) {
     for (HttpConnection* connection : all) {
       if (connection->via_node() == node) connection->abort();
     }
-  });
-}
-
-void Transport::every(uint32_t ms, std::function<void()> work) {
-  impl_->core->post([impl = impl_.get(), ms, work = std::move(work)] {
-    impl->next_tick = std::chrono::steady_clock::now();
-    impl->wait_for_tick(std::chrono::milliseconds(ms), work);
   });
 }
 

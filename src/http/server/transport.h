@@ -25,8 +25,6 @@ class Transport {
   uint16_t port() const;
   uint16_t tls_port() const;
   void stop();
-  /// Runs `work` on the server's thread every `ms`, until stop().
-  void every(uint32_t ms, std::function<void()> work);
 
  private:
   struct Impl;

@@ -9,7 +9,7 @@
 #include "queue/jobs/queue_job.h"
 #include "queue/jobs/redrive_planner.h"
 #include "queue/queue_parts.h"
-#include "tarrymq/runtime/convoy.h"
+#include "tarrymq/queue/convoy.h"
 
 namespace tarry {
 

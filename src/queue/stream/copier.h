@@ -9,7 +9,7 @@
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/stream/stream_job.h"
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/runtime/convoy.h"
+#include "tarrymq/queue/convoy.h"
 
 namespace tarry {
 

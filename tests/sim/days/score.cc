@@ -4,9 +4,9 @@
 
 #include <set>
 
-#include "http/timeline/incident_book.h"
 #include "sim/days/model_queue.h"
 #include "tarrymq/http/management_server.h"
+#include "tarrymq/monitor/incident_book.h"
 #include "unit/http/fake_management.h"
 
 namespace tarry::sim::days {
