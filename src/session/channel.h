@@ -97,6 +97,25 @@ class Channel {
   friend class Rejections;
   friend class RightsSweep;
 
+  /// Where routing sends a message. The targets are in routes_ or in asked_targets_.
+  struct Way {
+    const RouteTargets* targets = nullptr;
+    bool nowhere = false, deduplicates = false, held_to_be_stored = false;  // as in Routed
+  };
+  /// What has become of a published message.
+  enum class Fate : uint8_t {
+    refused,       // The channel or the connection is closing.
+    for_broker,    // It was a word to amq.retry, and so reaches no queue.
+    held,          // It waits for the commit of its transaction.
+    being_stored,  // It is published once its body is in a file.
+    sent,
+    sent_by_cache,  // So is each next message that differs only in its body (publish_alike).
+  };
+  /// The key under which an exchange that deduplicates has noted a message.
+  struct Noted {
+    std::string exchange, value;
+  };
+
   struct Content {
     enum class State : uint8_t { none, header, body } state = State::none;
     std::string route, header, body;
@@ -104,6 +123,7 @@ class Channel {
     uint64_t body_size = 0, received = 0;
     std::shared_ptr<BodyFile> file;  // takes the body if it is set
     MemoryClaim charge{process_memory.unfinished};
+    Way way;  // It has targets if the message was routed before it went to the file.
   };
 
   /// Wraps a callback so that it runs only while this channel is open (connection_impl.h).
@@ -117,7 +137,7 @@ class Channel {
   /// Guesses whether a quorum queue will get the message whose header has just arrived.
   bool is_bound_for_quorum(const PropertiesView& view);
   /// Writes the body of a whole message to a new file, and then publishes it.
-  void publish_through_file(const HeldPublishes::Publish& message, bool persistent);
+  Fate publish_through_file(const HeldPublishes::Publish& message, bool persistent);
 
   // spill.cc
   /// Writes to a file. If `wait` is set, the connection takes no input until all writes are done.
@@ -131,19 +151,25 @@ class Channel {
 
   // publish.cc
   bool check_header(ByteSpan payload, PropertiesView& view);
-  /// `request`: with route, header and body; the rest is filled in. Answers where it went if a
-  /// message of which only the body is another would go there too, by the same request; else null.
-  const RouteTargets* publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
-  /// Returns false, and posts nothing, if the message needs no note of its origins.
-  bool post_with_note(const RouteTargets& targets, PublishRequest request, bool mandatory,
-                      const PropertiesView& view);
-  void publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
   bool check_properties(const PropertiesView& view, uint32_t& ttl_ms);
-  bool check_extra_keys(const PropertiesView& view, ByteSpan& header);
-  /// Returns null if the channel has failed, or if the exchange's name has a line end.
-  const RouteTargets* targets_of(ByteSpan route, const PropertiesView& view);
-  void post(const RouteTargets& targets, PublishRequest& request, bool mandatory);
-  bool is_duplicate(const RouteTargets& targets, ByteSpan route, const PropertiesView& view);
+  /// `request` comes with the route, the header and the body. These functions fill in the rest.
+  Fate publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
+  Fate publish_uncached(PublishRequest request, bool mandatory, const PropertiesView& view);
+  Fate route_and_publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
+  Fate publish_to_queues(const Way& way, PublishRequest& request, bool mandatory,
+                         const PropertiesView& view);
+  Fate publish_to_caller(const PublishRequest& request, ByteSpan sent_header, bool mandatory);
+  Fate publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
+  Fate hold_message(const HeldPublishes::Publish& message);
+  bool holds_publishes() const { return tx_ && !tx_->committing; }
+  /// These two return no targets if the route is not in the cache, or if the channel has failed.
+  Way cached_way(ByteSpan route, const PropertiesView& view);
+  Way ask_way(ByteSpan route, const PropertiesView& view);
+  void post_with_checks(const Way& way, PublishRequest request, bool mandatory,
+                        const PropertiesView& view);
+  void post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
+            Noted* noted = nullptr);
+  void post_copies(const RouteTargets& targets, PublishRequest& request, Noted* noted);
   void settle_noted(uint64_t tag, bool multiple, bool ack);
   void return_unroutable(ByteSpan route, ByteSpan header, Body body);
 
@@ -304,17 +330,12 @@ class Channel {
   Content content_;
   uint32_t writes_out_ = 0;
   bool waits_for_writes_ = false;
-  bool progressed_ = false;      // since the stall timer last fired
-  bool already_routed_ = false;  // the next publish goes to asked_targets_
+  bool progressed_ = false;  // since the stall timer last fired
   std::unique_ptr<ConnectionTimer> stall_timer_;
   RouteCache routes_;
   RouteTargets asked_targets_;  // scratch: of a route that is not in the cache
   /// The figures of the exchange that gave asked_targets_, if its message may be unroutable.
   std::shared_ptr<ExchangeFigures> asked_exchange_;
-  struct {
-    bool nowhere = false, deduplicates = false, held_to_be_stored = false;
-    bool suppressed = false;
-  } routed_;                      // of the last route (Routed), none of it for one from the cache
   std::string rewritten_header_;  // scratch
 
   std::unique_ptr<Confirms> confirms_;  // confirm.select
@@ -322,10 +343,6 @@ class Channel {
   std::unique_ptr<Transaction> tx_;     // tx.select
   uint64_t tx_publish_number_ = 0;
   uint64_t nacked_publishes_ = 0;
-  struct Noted {
-    std::string exchange, value;
-  };
-  std::optional<Noted> noted_;          // by an exchange that deduplicates, of the publish at hand
   std::map<uint64_t, Noted> noted_in_;  // by publish number, until its queues have answered
 
   uint64_t delivery_tag_ = 0;  // last given

@@ -94,7 +94,10 @@ void Channel::publish_content() {
   request.header = as_bytes(content.header);
   request.body = content.file ? Body(*content.file) : Body(as_bytes(content.body));
   content.charge.set(0);
-  publish(request, content.mandatory, *view);
+  if (!content.way.targets)
+    publish(request, content.mandatory, *view);
+  else if (check_properties(*view, request.ttl_ms))
+    publish_to_queues(content.way, request, content.mandatory, *view);
   // Small buffers serve the next message. Larger ones would add up over thousands of channels.
   constexpr size_t kKeptBytesMax = 4096;
   if (!content.file && content.header.capacity() + content.body.capacity() <= kKeptBytesMax) {
@@ -103,7 +106,8 @@ void Channel::publish_content() {
   }
 }
 
-void Channel::publish_through_file(const HeldPublishes::Publish& message, bool persistent) {
+Channel::Fate Channel::publish_through_file(const HeldPublishes::Publish& message,
+                                            bool persistent) {
   content_.state = Content::State::body;
   content_.route.assign(as_text(message.route));
   content_.header.assign(as_text(message.header));
@@ -112,8 +116,10 @@ void Channel::publish_through_file(const HeldPublishes::Publish& message, bool p
   content_.file = connection_.settings().body_files->create(
       static_cast<uint32_t>(content_.body_size), {persistent});
   if (message.body.in_file())
-    return message.body.file().copy_to(connection_.shard(), content_.file, begin_spill(true));
-  spill(*content_.file, std::string(as_text(message.body.bytes())), true);
+    message.body.file().copy_to(connection_.shard(), content_.file, begin_spill(true));
+  else
+    spill(*content_.file, std::string(as_text(message.body.bytes())), true);
+  return Fate::being_stored;
 }
 
 }  // namespace tarry

@@ -69,14 +69,13 @@ size_t Channel::on_publish(ByteSpan payload, ByteSpan rest) {
       request.route = fields.route;
       request.header = head.payload;
       request.body = {body, static_cast<size_t>(body_size)};
-      const RouteTargets* targets = publish(request, fields.mandatory, view);
-      if (!targets) return used;
+      if (publish(request, fields.mandatory, view) != Fate::sent_by_cache) return used;
       // The method's frame lies before what we were given, the header's behind it.
       const ByteSpan first(payload.data() - kFrameHeadBytes, rest.data() + head.total_bytes);
       const ByteSpan behind = rest.subspan(used);
       // Rejections has to see each body.
       if (!may_be_alike(first, behind) || rejections_) return used;
-      return used + publish_alike(*targets, request, fields.mandatory, first, behind);
+      return used + publish_alike(routes_.last_targets(), request, fields.mandatory, first, behind);
     }
   }
   content_.state = Content::State::header;
@@ -119,173 +118,118 @@ bool Channel::check_properties(const PropertiesView& view, uint32_t& ttl_ms) {
   return checked.has_value();
 }
 
-bool Channel::check_extra_keys(const PropertiesView& view, ByteSpan& header) {
-  auto stored = check_sender_keys(view, header);
-  if (!stored) {
-    connection_.fail(this, stored.error());
-    return false;
-  }
-  if (view.has_bcc) {
-    rewritten_header_ = std::move(*stored);
-    header = as_bytes(rewritten_header_);
-  }
-  return true;
-}
-
-const RouteTargets* Channel::targets_of(ByteSpan route, const PropertiesView& view) {
-  if (already_routed_) [[unlikely]] {
-    already_routed_ = false;
-    return &asked_targets_;
-  }
-  VhostPort& vhost = connection_.vhost();
-  const uint64_t version = vhost.topology_version();
-  const bool extra_keys = view.has_cc || view.has_bcc;
-  // A transaction routes its publishes again at the commit, and they count only then.
-  const bool counts = !tx_ || tx_->committing;
-  if (!extra_keys) {
-    if (const RouteTargets* known = routes_.find(route, version)) {
-      routed_ = {};
-      if (!counts) routes_.forget_use();
-      return known;
-    }
-  }
-  const RouteParts names = split_route(route);
-  if (has_line_end(names.exchange)) return nullptr;
-  if (names.exchange.empty() && is_companion_name(names.routing_key)) {
-    connection_.fail(this, PeerError::access_refused(
-                               "queue '" + std::string(names.routing_key) + "' in vhost '" +
-                               vhost.name() + "' is internal: clients cannot publish to it"));
-    return nullptr;
-  }
-  asked_targets_.clear();
-  auto routed =
-      vhost.route(connection_.login(), names.exchange, names.routing_key, &view, asked_targets_);
-  if (!routed) {
-    connection_.fail(this, routed.error());
-    return nullptr;
-  }
-  // A queue that is not in the CPU's caches takes as long as copying this much.
-  constexpr uint64_t kOtherQueueBytes = 4096;
-  if (counts && !asked_targets_.empty() &&
-      connection_.spread().first_reaches(asked_targets_.front()->id))
-    connection_.note_copies(kOtherQueueBytes);
-  routed_ = {routed->nowhere, routed->deduplicates, routed->held_to_be_stored};
-  if (routed->cacheable && !extra_keys) {
-    const auto* kept = routes_.put(route, version, asked_targets_, std::move(routed->figures));
-    asked_targets_.clear();
-    if (!counts) routes_.forget_use();
-    return kept;
-  }
-  if (routed->figures && counts) routed->figures->add(1, asked_targets_.size());
-  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = std::move(routed->figures);
-  return &asked_targets_;
-}
-
-const RouteTargets* Channel::publish(PublishRequest& request, bool mandatory,
-                                     const PropertiesView& view) {
-  const ByteSpan route = request.route, header = request.header;
-  if (!check_properties(view, request.ttl_ms)) return nullptr;
-  if (!only_queue_.empty()) [[unlikely]] {
-    publish_to_only_queue(request, mandatory, view);
-    return nullptr;
-  }
+/// Most messages take a route that an earlier one has taken. The cache has only routes to queues.
+Channel::Fate Channel::publish(PublishRequest& request, bool mandatory,
+                               const PropertiesView& view) {
+  if (!check_properties(view, request.ttl_ms)) return Fate::refused;
+  if (!only_queue_.empty()) [[unlikely]]
+    return publish_to_only_queue(request, mandatory, view);
   if (view.reply_to && is_reply_name(*view.reply_to)) {
-    std::string addressed;
-    if (!address_request(view, header, addressed)) return nullptr;
-    auto again = PropertiesView::parse(as_bytes(addressed));
-    TARRY_INVARIANT(again.has_value());
+    std::string addressed;  // The header gets the address to which the reply has to go.
+    if (!address_request(view, request.header, addressed)) return Fate::refused;
     request.header = as_bytes(addressed);
-    publish(request, mandatory, *again);
-    return nullptr;
+    const Fate fate = route_and_publish(request, mandatory, *PropertiesView::parse(request.header));
+    return fate == Fate::sent_by_cache ? Fate::sent : fate;
   }
-  if (is_own_word_route(route)) [[unlikely]] {
-    if (is_job_cancel(view))
-      connection_.id_traffic().cancel(*this, request, mandatory, view);
-    else
-      settle_by_word(route, view);
-    return nullptr;
-  }
-  if ((view.has_cc || view.has_bcc) && !check_extra_keys(view, request.header)) return nullptr;
-  const bool to_reply = is_reply_route(route);
-  const RouteTargets* targets = to_reply ? nullptr : targets_of(route, view);
-  if (!targets && !to_reply) [[unlikely]] {
-    if (closing_) return nullptr;  // The route has been freed if a transaction held it.
-    // A route with a line end in its exchange is never cached, so other publishes need no check.
-    const RouteParts names = split_route(route);
-    if (!has_line_end(names.exchange)) return nullptr;
-    const std::string meant = make_route(without_line_ends(names.exchange), names.routing_key);
-    request.route = as_bytes(meant);
-    request.header = header;
-    publish(request, mandatory, view);
-    return nullptr;
-  }
+  return route_and_publish(request, mandatory, view);
+}
+
+inline Channel::Fate Channel::route_and_publish(PublishRequest& request, bool mandatory,
+                                                const PropertiesView& view) {
+  const Way way = cached_way(request.route, view);
+  if (!way.targets) return publish_uncached(request, mandatory, view);
+  const Fate fate = publish_to_queues(way, request, mandatory, view);
+  const bool is_plain = !view.has_death && !view.has_fault;
+  return fate == Fate::sent && is_plain ? Fate::sent_by_cache : fate;
+}
+
+Channel::Fate Channel::publish_to_queues(const Way& way, PublishRequest& request, bool mandatory,
+                                         const PropertiesView& view) {
+  const RouteTargets& targets = *way.targets;
   connection_.touch(*this);
-  if (rejections_ && targets) [[unlikely]]
-    rejections_->note_publish(request, *targets);
-  if (tx_ && !tx_->committing) {
-    tx_->has_messages = true;
-    hold_publish({route, header, request.body, mandatory});
-    return nullptr;
-  }
-  if (to_reply) {
-    // A reply has no queue to wait in, so it waits in a file while the sockets are behind.
-    constexpr size_t kWorthAFileBytes = 16u << 10;
-    if (request.body.bytes().size() >= kWorthAFileBytes && connection_memory.output.nearly_full()) {
-      publish_through_file({route, header, request.body, mandatory}, false);
-      return nullptr;
-    }
-    publish_reply(route, mandatory, without_hidden_headers(request.header, true), request.body);
-    return nullptr;
-  }
-  request.persistent = view.delivery_mode == 2 || routed_.held_to_be_stored;
-  const auto is_stored = [&] { return request.persistent || any_stores_every_message(*targets); };
-  if (too_large_to_copy(request.body.bytes().size(), targets->size()) ||
+  if (rejections_) [[unlikely]]
+    rejections_->note_publish(request, targets);
+  if (holds_publishes())
+    return hold_message({request.route, request.header, request.body, mandatory});
+  request.persistent = view.delivery_mode == 2 || way.held_to_be_stored;
+  const auto is_stored = [&] { return request.persistent || any_stores_every_message(targets); };
+  if (too_large_to_copy(request.body.bytes().size(), targets.size()) ||
       (request.body.in_transient_file() && is_stored())) [[unlikely]] {
-    if (targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
-    asked_targets_ = *targets;
-    already_routed_ = true;
-    publish_through_file({route, header, request.body, mandatory}, is_stored());
-    return nullptr;
+    // The cache may change before the file is written, and routing again would count twice.
+    if (&targets != &asked_targets_) asked_exchange_ = routes_.last_figures();
+    asked_targets_ = targets;
+    content_.way = way;
+    content_.way.targets = &asked_targets_;
+    return publish_through_file({request.route, request.header, request.body, mandatory},
+                                is_stored());
   }
   ++published_;
   request.priority = view.priority;
   request.has_delivery_count = view.has_delivery_count;
   request.has_fault = view.has_fault;
-  if (routed_.nowhere && mandatory) {
-    asked_targets_.clear();
-  } else if (routed_.deduplicates && is_duplicate(*targets, route, view)) {
-    asked_targets_.clear();  // a route that deduplicates is not in the cache
-    routed_.suppressed = true;
-  }
-  if (view.has_death || view.has_fault) [[unlikely]] {
-    if (post_with_note(*targets, request, mandatory, view)) return nullptr;
-  }
-  post(*targets, request, mandatory);
-  return targets == &asked_targets_ ? nullptr : targets;
+  if (way.nowhere || way.deduplicates || view.has_death || view.has_fault) [[unlikely]]
+    post_with_checks(way, request, mandatory, view);
+  else
+    post(targets, request, mandatory);
+  return Fate::sent;
 }
 
-[[gnu::noinline]] bool Channel::post_with_note(const RouteTargets& targets, PublishRequest request,
-                                               bool mandatory, const PropertiesView& view) {
-  if (targets.empty()) return false;
-  const auto origins =
-      connection_.vhost().usable_origins(connection_.login(), request.route, view, targets);
-  if (!origins) return false;
-  const std::string noted = with_origin_note(request.header, *origins);
-  request.header = as_bytes(noted);
-  post(targets, request, mandatory);
-  return true;
+[[gnu::noinline]] Channel::Fate Channel::publish_uncached(PublishRequest request, bool mandatory,
+                                                          const PropertiesView& view) {
+  std::string meant, without_keys;
+  if (const RouteParts names = split_route(request.route); has_line_end(names.exchange)) {
+    meant = make_route(without_line_ends(names.exchange), names.routing_key);
+    request.route = as_bytes(meant);
+  }
+  if (is_own_word_route(request.route)) {
+    if (is_job_cancel(view))
+      connection_.id_traffic().cancel(*this, request, mandatory, view);
+    else
+      settle_by_word(request.route, view);
+    return Fate::for_broker;
+  }
+  const ByteSpan sent_header = request.header;
+  if (view.has_cc || view.has_bcc) {
+    auto stored = check_sender_keys(view, sent_header);
+    if (!stored) {
+      connection_.fail(this, stored.error());
+      return Fate::refused;
+    }
+    without_keys = std::move(*stored);
+    // A transaction routes its publishes again at the commit.
+    if (view.has_bcc && !holds_publishes()) request.header = as_bytes(without_keys);
+  }
+  if (is_reply_route(request.route)) return publish_to_caller(request, sent_header, mandatory);
+  const Way way = ask_way(request.route, view);
+  return way.targets ? publish_to_queues(way, request, mandatory, view) : Fate::refused;
+}
+
+Channel::Fate Channel::publish_to_caller(const PublishRequest& request, ByteSpan sent_header,
+                                         bool mandatory) {
+  const HeldPublishes::Publish sent{request.route, sent_header, request.body, mandatory};
+  connection_.touch(*this);
+  if (holds_publishes()) return hold_message(sent);
+  // A reply has no queue to wait in, so it waits in a file while the sockets are behind.
+  constexpr size_t kWorthAFileBytes = 16u << 10;
+  if (request.body.bytes().size() >= kWorthAFileBytes && connection_memory.output.nearly_full())
+    return publish_through_file(sent, false);
+  publish_reply(request.route, mandatory, without_hidden_headers(request.header, true),
+                request.body);
+  return Fate::sent;
 }
 
 /// The message has been in a queue of another broker, and goes on from where it was there.
-void Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
-                                    const PropertiesView& view) {
+Channel::Fate Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
+                                             const PropertiesView& view) {
   static const PropertiesView without_keys;
-  const RouteTargets* targets = targets_of(as_bytes(make_route("", only_queue_)), without_keys);
-  if (!targets) return;
+  const std::string route = make_route("", only_queue_);
+  Way way = cached_way(as_bytes(route), without_keys);
+  if (!way.targets) way = ask_way(as_bytes(route), without_keys);
+  if (!way.targets) return Fate::refused;
   connection_.touch(*this);
   request.persistent = view.delivery_mode == 2;
   if (request.body.in_transient_file() &&
-      (request.persistent || any_stores_every_message(*targets)))
+      (request.persistent || any_stores_every_message(*way.targets)))
     return publish_through_file({request.route, request.header, request.body, mandatory}, true);
   ++published_;
   request.priority = view.priority;
@@ -297,12 +241,86 @@ void Channel::publish_to_only_queue(PublishRequest& request, bool mandatory,
     const int64_t count = field_integer(*find_field(view.headers, "x-delivery-count")).value_or(0);
     request.counter = static_cast<uint32_t>(std::clamp<int64_t>(count, 0, INT32_MAX));
   }
-  post(*targets, request, mandatory);
+  post(*way.targets, request, mandatory);
+  return Fate::sent;
 }
 
-void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory) {
+Channel::Fate Channel::hold_message(const HeldPublishes::Publish& message) {
+  tx_->has_messages = true;
+  hold_publish(message);
+  return Fate::held;
+}
+
+/// A publish in a transaction counts only when the commit routes it again.
+inline Channel::Way Channel::cached_way(ByteSpan route, const PropertiesView& view) {
+  if (view.has_cc || view.has_bcc) return {};
+  const RouteTargets* known = routes_.find(route, connection_.vhost().topology_version());
+  if (known && holds_publishes()) routes_.forget_use();
+  return {known};
+}
+
+Channel::Way Channel::ask_way(ByteSpan route, const PropertiesView& view) {
+  VhostPort& vhost = connection_.vhost();
+  const uint64_t version = vhost.topology_version();
+  const bool counts = !holds_publishes();
+  const RouteParts names = split_route(route);
+  if (names.exchange.empty() && is_companion_name(names.routing_key)) {
+    connection_.fail(this, PeerError::access_refused(
+                               "queue '" + std::string(names.routing_key) + "' in vhost '" +
+                               vhost.name() + "' is internal: clients cannot publish to it"));
+    return {};
+  }
+  asked_targets_.clear();
+  auto routed =
+      vhost.route(connection_.login(), names.exchange, names.routing_key, &view, asked_targets_);
+  if (!routed) {
+    connection_.fail(this, routed.error());
+    return {};
+  }
+  // A queue that is not in the CPU's caches takes as long as copying this much.
+  constexpr uint64_t kOtherQueueBytes = 4096;
+  if (counts && !asked_targets_.empty() &&
+      connection_.spread().first_reaches(asked_targets_.front()->id))
+    connection_.note_copies(kOtherQueueBytes);
+  Way way{&asked_targets_, routed->nowhere, routed->deduplicates, routed->held_to_be_stored};
+  if (routed->cacheable && !view.has_cc && !view.has_bcc) {
+    way.targets = routes_.put(route, version, asked_targets_, std::move(routed->figures));
+    asked_targets_.clear();
+    if (!counts) routes_.forget_use();
+    return way;
+  }
+  if (routed->figures && counts) routed->figures->add(1, asked_targets_.size());
+  if (asked_targets_.empty() || routed->nowhere) asked_exchange_ = std::move(routed->figures);
+  return way;
+}
+
+/// An exchange does not note what reaches no queue, and forgets what a queue refuses
+/// (settle_noted), because the publisher is told so and sends it again.
+[[gnu::noinline]] void Channel::post_with_checks(const Way& way, PublishRequest request,
+                                                 bool mandatory, const PropertiesView& view) {
+  const RouteTargets& targets = *way.targets;
+  VhostPort& vhost = connection_.vhost();
+  if (way.nowhere && mandatory) asked_targets_.clear();  // Such a way is not in the cache.
+  Noted noted;
+  if (way.deduplicates && !targets.empty()) {
+    noted.exchange = split_route(request.route).exchange;
+    if (vhost.seen_before(noted.exchange, view, noted.value)) {
+      connection_.count_size(request.body.size());
+      return post_copies({}, request, nullptr);
+    }
+  }
+  std::string with_note;
+  if ((view.has_death || view.has_fault) && !targets.empty()) {
+    if (const auto from = vhost.usable_origins(connection_.login(), request.route, view, targets))
+      request.header = as_bytes(with_note = with_origin_note(request.header, *from));
+  }
+  post(targets, request, mandatory, noted.value.empty() ? nullptr : &noted);
+}
+
+void Channel::post(const RouteTargets& targets, PublishRequest& request, bool mandatory,
+                   Noted* noted) {
   connection_.count_size(request.body.size());
-  if (targets.empty() && !routed_.suppressed) {
+  if (targets.empty()) {
     request.header = without_hidden_headers(request.header, true);
     count_unroutable(targets, mandatory);
     if (mandatory && unproven_) {
@@ -314,6 +332,11 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     else
       ++unroutable_;
   }
+  post_copies(targets, request, noted);
+}
+
+[[gnu::always_inline]] inline void Channel::post_copies(const RouteTargets& targets,
+                                                        PublishRequest& request, Noted* noted) {
   if (confirms_) {
     request.publish_number = expect_confirm(static_cast<uint32_t>(targets.size()));
     request.convoy = convoy_;
@@ -325,10 +348,9 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   if (request.publish_number != 0) {
     request.channel = number;
     request.channel_serial = serial;
-    if (noted_) [[unlikely]]
-      noted_in_.emplace(request.publish_number, std::move(*noted_));
+    if (noted) [[unlikely]]
+      noted_in_.emplace(request.publish_number, std::move(*noted));
   }
-  noted_.reset();
   connection_.note_published();
   const size_t bytes = kCopyOverheadBytes + request.route.size() + request.header.size() +
                        request.body.bytes().size();
@@ -350,18 +372,6 @@ void Channel::count_unroutable(const RouteTargets& targets, bool returned) {
   const auto& exchange = &targets == &asked_targets_ ? asked_exchange_ : routes_.last_figures();
   if (!exchange) return;
   (returned ? exchange->returned : exchange->dropped).fetch_add(1, std::memory_order_relaxed);
-}
-
-/// What reaches no queue is not noted, nor is what a queue refuses (settle_noted): the publisher is
-/// told so and sends it again.
-bool Channel::is_duplicate(const RouteTargets& targets, ByteSpan route,
-                           const PropertiesView& view) {
-  if (targets.empty()) return false;
-  const std::string_view exchange = split_route(route).exchange;
-  std::string value;
-  if (connection_.vhost().seen_before(exchange, view, value)) return true;
-  if (!value.empty()) noted_ = Noted{std::string(exchange), std::move(value)};
-  return false;
 }
 
 void Channel::settle_noted(uint64_t tag, bool multiple, bool ack) {

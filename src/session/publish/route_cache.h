@@ -48,7 +48,8 @@ class RouteCache {
     last_->copies -= last_->targets.size();
     if (--last_->uses == 0) counted_.pop_back();
   }
-  /// Returns the figures of the exchange of what find() found last. They may be null.
+  /// These two are about what find() found last. The figures are its exchange's, and may be null.
+  const RouteTargets& last_targets() const { return last_->targets; }
   const std::shared_ptr<ExchangeFigures>& last_figures() const { return last_->figures; }
   uint64_t version() const { return version_; }
   /// Adds the uses since the last call to the exchanges' figures. At the end of a turn.
