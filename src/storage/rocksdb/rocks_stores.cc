@@ -204,6 +204,13 @@ StoreFailure cannot_open_for_writing(const std::string& directory, const std::st
           "cannot open the database in " + directory + " for writing: " + cause};
 }
 
+/// RocksDB 10 began to return a database in a unique_ptr, and 11 takes nothing else.
+using DbPointer =
+    std::conditional_t<(ROCKSDB_MAJOR >= 10), std::unique_ptr<rocksdb::DB>, rocksdb::DB*>;
+std::unique_ptr<rocksdb::DB> owned(DbPointer& db) {
+  return std::unique_ptr<rocksdb::DB>(std::move(db));
+}
+
 /// RocksDB starts its timer thread while it opens. If the system refuses, it throws and cannot
 /// unwind safely, so this first checks that a thread is available.
 template <class... Arguments>
@@ -218,7 +225,7 @@ rocksdb::Status open_for_writing(const Arguments&... arguments) noexcept {
 /// repeated attempts would use up the inodes. Nothing refers to these files unless CURRENT has
 /// changed.
 rocksdb::Status open_without_leftovers(const rocksdb::Options& options,
-                                       const std::string& directory, rocksdb::DB** opened) {
+                                       const std::string& directory, DbPointer* opened) {
   struct Files {
     std::string current;
     std::vector<std::string> names;
@@ -246,12 +253,12 @@ rocksdb::Status drop_former_due_family(const rocksdb::DBOptions& options,
   if (!listed.ok() || std::find(names.begin(), names.end(), kFormerDueFamily) == names.end())
     return listed;
   std::vector<rocksdb::ColumnFamilyHandle*> handles;
-  rocksdb::DB* opened = nullptr;
+  DbPointer opened = nullptr;
   const std::vector<rocksdb::ColumnFamilyDescriptor> families{
       {rocksdb::kDefaultColumnFamilyName, {}}, {kFormerDueFamily, {}}};
   auto status = open_for_writing(options, directory, families, &handles, &opened);
   if (!status.ok()) return status;
-  std::unique_ptr<rocksdb::DB> db(opened);
+  std::unique_ptr<rocksdb::DB> db = owned(opened);
   status = db->DropColumnFamily(handles[1]);
   for (auto* handle : handles)
     (void)db->DestroyColumnFamilyHandle(handle);  // only frees the handle
@@ -294,10 +301,10 @@ OpenedDb read_definitions_db(const RocksOptions& options) {
       return definitions_of_another_version(directory, "the unknown column family", name);
   }
   auto result = prepare_replay(*files, database);
-  rocksdb::DB* opened = nullptr;
+  DbPointer opened = nullptr;
   status = rocksdb::DB::OpenForReadOnly(database, directory, &opened);
   if (!status.ok()) return definitions_read_failure(directory, status);
-  result->db.reset(opened);
+  result->db = owned(opened);
   return result;
 }
 
@@ -318,9 +325,9 @@ OpenedDb open_definitions_db(const RocksOptions& options, bool create) {
   result->env = std::make_unique<WithoutLogArchive>(database.env);
   database.env = result->env.get();
   auto status = files->exist ? drop_former_due_family(database, directory) : rocksdb::Status();
-  rocksdb::DB* opened = nullptr;
+  DbPointer opened = nullptr;
   if (status.ok()) status = open_without_leftovers(database, directory, &opened);
-  result->db.reset(opened);
+  result->db = owned(opened);
   // RocksDB makes its files' names durable, but not its directory's.
   std::unique_ptr<rocksdb::Directory> above;
   if (status.ok())
@@ -358,10 +365,10 @@ OpenedDb open_due_db(const RocksOptions& options) {
   database.write_buffer_manager =
       std::make_shared<rocksdb::WriteBufferManager>(database.write_buffer_size * 9 / 2);
   limit_descriptors(database, options.files_max);
-  rocksdb::DB* opened = nullptr;
+  DbPointer opened = nullptr;
   const auto status = open_for_writing(database, directory, &opened);
   if (!status.ok()) return cannot_open_for_writing(directory, rocks_cause(status));
-  result->db.reset(opened);
+  result->db = owned(opened);
   return result;
 }
 
@@ -370,13 +377,13 @@ DefinitionList inspect_definitions(const std::string& data_dir, std::string& err
   const std::string directory = data_dir + "/" + kRocksDirectoryName;
   rocksdb::Options options;
   options.info_log = std::make_shared<RocksLogger>();
-  rocksdb::DB* opened = nullptr;
+  DbPointer opened = nullptr;
   auto status = rocksdb::DB::OpenForReadOnly(options, directory, &opened);
   if (!status.ok()) {
     error = directory + ": " + status.ToString();
     return all;
   }
-  const std::unique_ptr<rocksdb::DB> db(opened);
+  const std::unique_ptr<rocksdb::DB> db = owned(opened);
   const std::unique_ptr<rocksdb::Iterator> it(db->NewIterator({}));
   for (it->Seek("d"); it->Valid() && it->key().starts_with("d"); it->Next()) {  // FORMAT_ROCKSDB.md
     all.emplace_back(it->key().ToString().substr(1), it->value().ToString());
