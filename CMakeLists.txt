@@ -22,11 +22,10 @@ else()
   include(cmake/dependencies.cmake)
 endif()
 include(cmake/modules.cmake)
-include(cmake/zones.cmake)
 
 # The modules. What each may include is in tools/check_layers; src/README.md is the map.
 # Ninja compiles them in this order, so small ones at the end keep every core busy.
-tarry_module(runtime WITH amqp LINK tarry_version tarry_zones spdlog::spdlog Boost::headers Threads::Threads)
+tarry_module(runtime WITH amqp LINK tarry_version absl::strings absl::time spdlog::spdlog Boost::headers Threads::Threads)
 tarry_module(storage MODULES runtime LINK RocksDB::rocksdb-shared isal::isal)
 tarry_module(queue WITH retry MODULES storage LINK nlohmann_json::nlohmann_json)
 tarry_module(session WITH routing net MODULES queue io)
@@ -35,7 +34,7 @@ target_compile_definitions(tarry_broker PUBLIC $<$<NOT:$<CONFIG:Release>>:TARRY_
 tarry_module(http COLD WITH monitor MODULES broker LINK prometheus::core)
 target_link_libraries(tarry_http INTERFACE tarry_pages)
 tarry_module(cluster COLD WITH links oauth MODULES queue io LINK cjose::cjose)
-tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL)
+tarry_module(io COLD MODULES runtime LINK OpenSSL::SSL Boost::url)
 tarry_module(main ONCE MODULES settings http cluster offline LINK CLI11::CLI11)
 tarry_module(settings ONCE MODULES io)
 # The linker keeps the first copy of a template, so the modules that are optimised most come first.

@@ -18,6 +18,8 @@ tarry_archives(re2::re2 re2)
 tarry_archives(pcre2::pcre2 pcre2-8)
 tarry_archives(isal::isal isal)
 tarry_archives(cjose::cjose cjose jansson crypto)
+tarry_archives(Boost::url boost_url)
+tarry_archives(absl::strings absl_strings absl_strings_internal absl_raw_logging_internal absl_throw_delegate)
 tarry_archives(absl::time absl_time absl_time_zone absl_int128)
 
 add_library(tarry_static_start OBJECT packaging/static_start.cc)

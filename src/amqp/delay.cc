@@ -6,7 +6,7 @@
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {

@@ -5,8 +5,8 @@
 #include <cmath>
 #include <cstdio>
 #include <utility>
-#include "amqp/append_be.h"
 
+#include "amqp/append_be.h"
 #include "tarrymq/amqp/method_writer.h"
 
 namespace tarry {

@@ -1,22 +1,14 @@
 #include "cluster/recovery_plan.h"
 
-#include <ctime>
 #include <tuple>
+
+#include "tarrymq/runtime/duration.h"
 
 namespace tarry::cluster {
 namespace {
 
 /// If the coordinator has lost the state, nodes that are not running may know later versions.
 constexpr uint64_t kUnknownVersionsMax = 1000;
-
-std::string utc_text(uint64_t time_ms) {
-  const auto seconds = static_cast<time_t>(time_ms / 1000);
-  tm parts{};
-  char text[40] = "";
-  if (::gmtime_r(&seconds, &parts) != nullptr)
-    std::strftime(text, sizeof text, "%Y-%m-%d %H:%M:%S UTC", &parts);
-  return text;
-}
 
 /// A node that has not joined recovers the cluster that the other nodes belong to.
 std::string cluster_to_recover(const ClusterView& view, const MemberRecord& member) {
@@ -82,7 +74,7 @@ std::string describe_data(uint64_t data_epoch, uint64_t data_time_ms) {
   if (data_epoch == 0) return "It has not recorded how far its data goes.";
   return fmt::format(
       "Its data is from epoch {} and goes up to about {}, or 10 seconds further after a crash.",
-      data_epoch, utc_text(data_time_ms));
+      data_epoch, instant_text(static_cast<int64_t>(data_time_ms)));
 }
 
 bool has_missed_recovery(const MemberRecord& member, const LastRecovery& recovery) {

@@ -1,8 +1,7 @@
-#include "http/api/api.h"
-
 #include <boost/beast/core/string.hpp>
 #include <utility>
 
+#include "http/api/api.h"
 #include "http/api/common.h"
 #include "http/api/proven_answer.h"
 #include "http/api/secret_login.h"
@@ -14,9 +13,9 @@
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/http/management_server.h"
 #include "tarrymq/oauth/oauth.h"
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/uri.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -62,15 +62,12 @@ uint16_t port_in(const SocketAddress& address) {
 }  // namespace
 
 Result<AllowedHosts, std::string> AllowedHosts::parse(std::string_view text) {
-  constexpr std::string_view kBetween = ", \t\r\n";
   AllowedHosts hosts;
   std::string networks;
-  for (size_t begin = 0; (begin = text.find_first_not_of(kBetween)) != std::string_view::npos;) {
-    const std::string_view part = text.substr(begin, text.find_first_of(kBetween, begin) - begin);
-    text.remove_prefix(begin + part.size());
+  for (const std::string_view part : items_of(text, ", \t\r\n")) {
     if (part.find_first_of(":/") != std::string_view::npos ||
         part.find_first_not_of("0123456789.") == std::string_view::npos)
-      networks.append(networks.empty() ? "" : ",").append(part);
+      add_listed(networks, part, ",");
     else if (part == "*" || HostPort::parse(part.substr(part.starts_with("*.") ? 2 : 0), 0))
       hosts.names_.push_back(plain_name(part));
     else

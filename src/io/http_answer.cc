@@ -2,8 +2,7 @@
 
 #include <charconv>
 
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -53,7 +52,8 @@ void HttpAnswerReader::read_header(std::string_view& bytes) {
 
 void HttpAnswerReader::read_first_line(std::string_view line) {
   if (line.empty()) return;  // Some servers add a line end to the answer before.
-  const std::string_view rest = without_spaces(line.substr(std::min(line.find(' '), line.size())));
+  const std::string_view rest =
+      without_white_space(line.substr(std::min(line.find(' '), line.size())));
   unsigned status = 0;
   std::from_chars(rest.data(), rest.data() + rest.size(), status);
   if (status < 100 || status > 999) {

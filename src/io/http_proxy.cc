@@ -6,9 +6,7 @@
 #include <cstdlib>
 
 #include "tarrymq/io/networks.h"
-#include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -38,7 +36,8 @@ bool exempts(std::string_view entry, const HostPort& server) {
 }  // namespace
 
 Result<LinkUri, std::string> parse_proxy(std::string_view text) {
-  if (UriParts::split(without_white_space(text)).scheme.value_or("http") != "http")
+  if (text.find("://") != text.npos &&
+      !in_lower_case(without_white_space(text)).starts_with("http://"))
     return std::string("the address of a proxy must begin with http://, also for https receivers");
   auto proxy = LinkUri::parse(text, {"http", "http://user:password@proxy:3128", 80, 0, "http"});
   if (proxy && (proxy->path.size() > 1 || !proxy->query.empty()))
@@ -54,10 +53,8 @@ std::string proxy_login(const Uri& proxy) {
 
 std::string proxy_in_variables(const HostPort& server, bool tls) {
   const std::string exempt = variable("no_proxy", "NO_PROXY");
-  for (std::string_view rest = exempt; !rest.empty();) {
-    const std::string_view entry = rest.substr(0, rest.find_first_of(", "));
+  for (const std::string_view entry : items_of(exempt, ", ")) {
     if (exempts(entry, server)) return {};
-    rest.remove_prefix(std::min(entry.size() + 1, rest.size()));
   }
   return tls ? variable("https_proxy", "HTTPS_PROXY") : variable("http_proxy", "HTTP_PROXY");
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "tarrymq/io/socket_address.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -45,11 +46,7 @@ std::string Networks::add(std::string_view part) {
 
 Result<Networks, std::string> Networks::parse(std::string_view text) {
   Networks networks;
-  while (!text.empty()) {
-    std::string_view part = text.substr(0, text.find(','));
-    text.remove_prefix(std::min(part.size() + 1, text.size()));
-    while (part.starts_with(' ')) part.remove_prefix(1);
-    while (part.ends_with(' ')) part.remove_suffix(1);
+  for (const std::string_view part : items_of(text, ",")) {
     if (std::string error = networks.add(part); !error.empty()) return error;
   }
   return networks;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string_view>
 
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -52,19 +53,14 @@ ProxyHeader parse_proxy_line(std::string_view line, size_t size) {
   header.status = ProxyHeader::Status::complete;
   header.size = size;
   if (line == "UNKNOWN" || line.starts_with("UNKNOWN ")) return header;
-  std::string_view words[5];
-  size_t count = 0;
-  for (size_t begin = 0; begin <= line.size(); ++count) {
-    const size_t end = std::min(line.find(' ', begin), line.size());
-    if (count == std::size(words))
-      return malformed_proxy("too many fields (expected a protocol, two addresses and two ports)");
-    words[count] = line.substr(begin, end - begin);
-    begin = end + 1;
-  }
+  constexpr size_t kFields = 5;
+  const std::vector<std::string_view> words = split(line, " ");
+  if (words.size() > kFields)
+    return malformed_proxy("too many fields (expected a protocol, two addresses and two ports)");
   const bool v6 = words[0] == "TCP6";
   if (!v6 && words[0] != "TCP4")
     return malformed_proxy("the protocol is not TCP4, TCP6 or UNKNOWN");
-  if (count != std::size(words))
+  if (words.size() < kFields)
     return malformed_proxy("too few fields (expected a protocol, two addresses and two ports)");
   const auto source = address_in(words[1], v6), destination = address_in(words[2], v6);
   if (!source || !destination)

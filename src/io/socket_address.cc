@@ -1,5 +1,6 @@
 #include "tarrymq/io/socket_address.h"
 
+#include <absl/strings/ascii.h>
 #include <arpa/inet.h>
 #include <netdb.h>
 #include <netinet/in.h>
@@ -18,8 +19,7 @@ namespace tarry {
 namespace {
 
 bool may_be_in_host(char c) {
-  return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') ||
-         std::string_view(".-_:%").find(c) != std::string_view::npos;
+  return absl::ascii_isalnum(c) || std::string_view(".-_:%").find(c) != std::string_view::npos;
 }
 
 HostPort end_of_socket(int socket, int (*ask)(int, sockaddr*, socklen_t*)) {

@@ -11,8 +11,9 @@
 #include <filesystem>
 #include <map>
 
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -196,9 +197,7 @@ std::string name_text(const X509_NAME* name) {
 
 std::string time_text(const ASN1_TIME* time) {
   tm parts{};
-  if (ASN1_TIME_to_tm(time, &parts) != 1) return {};
-  std::array<char, 32> text{};
-  return {text.data(), strftime(text.data(), text.size(), "%Y-%m-%dT%H:%M:%SZ", &parts)};
+  return ASN1_TIME_to_tm(time, &parts) == 1 ? instant_text(int64_t{::timegm(&parts)} * 1000) : "";
 }
 
 /// As UTF-8; "" for what no user can be called, so that a name cut short by a NUL byte is nobody's.

@@ -1,89 +1,100 @@
 #include "tarrymq/io/uri.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
+#include <boost/url/encode.hpp>
+#include <boost/url/parse.hpp>
+#include <boost/url/parse_query.hpp>
+#include <boost/url/rfc/unreserved_chars.hpp>
+#include <cstring>
 #include <utility>
 
-#include "tarrymq/io/percent.h"
 #include "tarrymq/io/texts.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
 
 constexpr char kBadPercent[] = "a percent sign must be followed by two hexadecimal digits";
+constexpr char kKeptInPath[] = "!$%&'()*+,/:;=@";
+constexpr char kBadServer[] = "the host or the port is not valid";
 
 std::string with_example(const std::string& fault, const UriForm& form) {
   return fault + "; it must have the form " + std::string(form.example);
 }
 
-/// Removes `mark` and what follows it from `text`, and returns the latter.
-std::optional<std::string_view> cut_off(std::string_view& text, char mark) {
-  const size_t at = text.find(mark);
-  if (at == std::string_view::npos) return std::nullopt;
-  return std::exchange(text, text.substr(0, at)).substr(at + 1);
+std::string decoded(boost::urls::pct_string_view text, bool plus_is_space = false) {
+  return text.decode(boost::urls::encoding_opts(plus_is_space));
 }
 
-std::optional<std::string> decode_part(std::string_view text, bool careless) {
-  std::string mended;
-  for (size_t i = 0; i < text.size(); ++i) {
-    mended += text[i];
-    if (careless && text[i] == '%' && !percent_decode(text.substr(i, 3), false)) mended += "25";
+std::string with_stray_percents_encoded(std::string text) {
+  for (size_t at = 0; (at = text.find('%', at)) != text.npos; ++at) {
+    if (!percent_decode(text.substr(at, 3), false)) text.insert(at + 1, "25");
   }
-  return percent_decode(mended, false);
+  return text;
 }
 
-std::optional<HostPort> read_server(std::string text, uint16_t port, const UriForm& form) {
-  if (form.usual_host.empty()) return HostPort::parse(text, port);
-  text = *decode_part(text, true);  // The zone of an IPv6 address follows %25.
-  const size_t colon = text.rfind(':');
-  if (text.empty() || colon == 0) {
-    const auto any = HostPort::parse("host" + text, port);
-    return any ? std::optional(HostPort{std::string(form.usual_host), any->port}) : std::nullopt;
+/// Encodes what people leave as it is, such as the @ of a mail address in the login, or a space in
+/// the path. The URL of a broker that is given to a command has no query and no fragment, so its
+/// login may also have ? and #.
+std::string in_form_of_rfc(std::string_view text, const UriForm& form) {
+  std::string uri(form.usual_scheme);
+  if (const size_t end = text.find("://"); end != text.npos)
+    uri = in_lower_case(std::exchange(text, text.substr(end + 3)).substr(0, end));
+  uri += "://";
+  const bool amqp = form.scheme == "amqp", is_typed = !amqp && !form.usual_host.empty();
+  const char* const ends = amqp ? "/?" : "/?#";
+  const size_t at = text.substr(0, text.find_first_of(is_typed ? "/" : ends)).rfind('@');
+  if (at != text.npos) {
+    const std::string login = percent_encode(text.substr(0, at), "%:");
+    uri += (is_typed ? with_stray_percents_encoded(login) : login) + "@";
+    text.remove_prefix(at + 1);
   }
-  if (form.careless && colon != text.find(':')) {
-    if (auto v6 = HostPort::parse("[" + text.substr(0, colon) + "]" + text.substr(colon)))
-      return v6;
-  }
-  return HostPort::parse(text, port);
+  if (!amqp) text = text.substr(0, text.find('#'));
+  const size_t path = std::min(text.find_first_of(ends), text.size());
+  const size_t query = std::min(text.find('?'), text.size());
+  const std::string encoded = percent_encode(text.substr(path, query - path), kKeptInPath);
+  return uri.append(text.substr(0, path)) +
+         (amqp ? encoded : with_stray_percents_encoded(encoded)) +
+         request_target(text.substr(query));
 }
 
 /// This and the next two return "" or what is wrong.
-std::string read_parts(Uri& uri, std::string_view text, const UriForm& form) {
-  const UriParts parts = UriParts::split(text, form.careless);
-  const std::string scheme = parts.scheme.value_or(std::string(form.usual_scheme));
+std::string read_parts(Uri& uri, std::string_view given, const UriForm& form) {
+  const std::string text = in_form_of_rfc(given, form), scheme = text.substr(0, text.find(':'));
   const bool amqp = form.scheme == "amqp";
   uri.tls = scheme == std::string(form.scheme) + "s";
   if (!uri.tls && scheme != form.scheme) return "the scheme is missing or wrong";
-  if (parts.login) {
-    std::string_view user = *parts.login;
-    const auto password = cut_off(user, ':');
-    uri.user = decode_part(user, form.careless);
-    if (password) uri.password = decode_part(*password, form.careless);
-    if (!uri.user || (password && !uri.password)) return kBadPercent;
-  }
-  // What looks like the host may then be a part of the password. Links have always taken some.
-  const bool late_at = parts.path.value_or("").find('@') != text.npos ||
-                       parts.query.value_or("").find('@') != text.npos;
-  const bool cuts_login = !parts.login && parts.server.find(':') != text.npos;
-  if (amqp && !form.careless && late_at && (cuts_login || !form.usual_host.empty()))
+  // A query is sent on as it is, with the brackets that RFC 3986 does not allow there.
+  const size_t query = std::min(text.find('?'), text.size());
+  uri.query = text.substr(query);
+  const auto url = boost::urls::parse_uri(std::string_view(text).substr(0, query));
+  // What looks like the host may then be a part of the password.
+  const bool has_late_at = text.find('@', text.find_first_of("/?", scheme.size() + 3)) != text.npos;
+  if (has_late_at &&
+      (!url || (amqp && (!form.usual_host.empty() || (url->has_port() && !url->has_userinfo())))))
     return "write / ? and @ in a password or a vhost as %2F %3F and %40";
-  if (!parts.server.empty() || scheme != "amqp" || !form.usual_host.empty()) {
+  if (!url) return percent_decode(text, false) ? kBadServer : kBadPercent;
+  if (url->has_userinfo()) uri.user = decoded(url->encoded_user());
+  if (url->has_password()) uri.password = decoded(url->encoded_password());
+  const std::string server = decoded(url->encoded_host_and_port());
+  if (!server.empty() || scheme != "amqp" || !form.usual_host.empty()) {
+    const bool has_host = !url->encoded_host().empty();
     const auto where =
-        read_server(std::string(parts.server), uri.tls ? form.tls_port : form.port, form);
-    if (!where || where->port == 0) return "the host or the port is not valid";
-    uri.where = *where;
+        HostPort::parse(has_host ? server : "host" + server, uri.tls ? form.tls_port : form.port);
+    if (!where || where->port == 0 || (!has_host && form.usual_host.empty())) return kBadServer;
+    uri.where = {has_host ? where->host : std::string(form.usual_host), where->port};
   }
-  uri.shown = scheme + "://" + std::string(parts.server);
-  if (parts.path) (amqp ? uri.shown : uri.path) += "/" + request_target(*parts.path);
-  if (parts.query) uri.query = "?" + request_target(*parts.query);
+  const std::string path(url->encoded_path());
+  uri.shown = scheme + "://" + server;
+  (amqp ? uri.shown : uri.path) += path;
   // People write amqp://host/ and amqp://host// for the default vhost.
-  if (!amqp || parts.path.value_or("").empty()) return {};
-  if (!form.careless && parts.path != "/" && parts.path->find('/') != text.npos)
+  if (!amqp || path.size() <= 1) return {};
+  if (path != "//" && path.find('/', 1) != path.npos)
     return "a slash in the vhost must be written %2F";
-  uri.vhost = decode_part(*parts.path, form.careless);
-  if (!uri.vhost) return kBadPercent;
+  uri.vhost = decoded(url->encoded_path()).substr(1);
   return uri.vhost->size() > 255 ? "the vhost is longer than 255 bytes" : "";
 }
 
@@ -134,25 +145,30 @@ std::string read_options(LinkUri& uri) {
 
 }  // namespace
 
-std::string request_target(std::string_view text) {
-  return percent_encode(text, "!$%&'()*+,/:;=?@[]");
+std::optional<std::string> percent_decode(std::string_view text, bool plus_is_space) {
+  const auto valid = boost::urls::make_pct_string_view(text);
+  return valid ? std::optional(decoded(*valid, plus_is_space)) : std::nullopt;
 }
 
-UriParts UriParts::split(std::string_view text, bool careless) {
-  UriParts parts;
-  if (const size_t end = text.find("://"); end != text.npos) {
-    parts.scheme = in_lower_case(text.substr(0, end));
-    text.remove_prefix(end + 3);
+std::string percent_encode(std::string_view text, const char* kept) {
+  // The library always encodes a percent sign.
+  const std::string encoded = boost::urls::encode(text, boost::urls::unreserved_chars + kept - '%');
+  return std::strchr(kept, '%') ? absl::StrReplaceAll(encoded, {{"%25", "%"}}) : encoded;
+}
+
+bool parse_query(std::string_view text, QueryPairs& out) {
+  const std::string encoded = percent_encode(text, kKeptInPath);
+  const auto pairs = boost::urls::parse_query(encoded);
+  if (!pairs) return false;
+  for (const auto& pair : *pairs) {
+    if (pair.has_value || !pair.key.empty())
+      out.emplace_back(decoded(pair.key, true), decoded(pair.value, true));
   }
-  const bool amqp = parts.scheme.value_or("").starts_with("amqp");  // It has no fragments.
-  const size_t server_end = text.find_first_of(careless ? "/" : amqp ? "/?" : "/?#");
-  if (const size_t at = text.substr(0, server_end).rfind('@'); at != text.npos)
-    parts.login = std::exchange(text, text.substr(at + 1)).substr(0, at);
-  if (!amqp) cut_off(text, '#');
-  parts.query = cut_off(text, '?');
-  parts.path = cut_off(text, '/');
-  parts.server = text;
-  return parts;
+  return true;
+}
+
+std::string request_target(std::string_view text) {
+  return percent_encode(text, "!$%&'()*+,/:;=?@[]");
 }
 
 Result<Uri, std::string> Uri::parse(std::string_view text, const UriForm& form) {

@@ -1,5 +1,7 @@
 #include "links/webhook.h"
 
+#include <absl/strings/escaping.h>
+#include <absl/strings/str_replace.h>
 #include <openssl/core_names.h>
 #include <openssl/evp.h>
 
@@ -8,11 +10,10 @@
 
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_view.h"
-#include "tarrymq/io/percent.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::links {
 namespace {
@@ -40,11 +41,8 @@ std::string hmac_sha256(std::string_view key, std::string_view first, std::strin
 /// The exchange is the message's birthmark. That has only 56 bits, so the body counts too.
 std::string made_id(const Message& message) {
   constexpr size_t kIdBytes = 16;
-  std::string id = "msg_";
-  for (const char byte : hmac_sha256(message.exchange, message.body, "").substr(0, kIdBytes)) {
-    for (const int shift : {4, 0}) id += "0123456789abcdef"[(byte >> shift) & 15];
-  }
-  return id;
+  const std::string mac = hmac_sha256(message.exchange, message.body, "");
+  return "msg_" + absl::BytesToHexString(mac.substr(0, kIdBytes));
 }
 
 /// Some servers take "_" for "-".
@@ -123,8 +121,7 @@ HttpClient::Post webhook_request(const Message& message, const LinkDefinition& d
   const std::string id = view.message_id.value_or("").empty()
                              ? made_id(message)
                              : percent_encode(*view.message_id, "!#$&'()*+,/:;<=>?@[]^`{|}");
-  std::string signed_id;
-  for (const char c : id) c == '.' ? signed_id += "%2E" : signed_id += c;
+  const std::string signed_id = absl::StrReplaceAll(id, {{".", "%2E"}});
   const std::string timestamp = std::to_string(now_s);
   add("webhook-id", signed_id);
   add("webhook-timestamp", timestamp);

@@ -1,10 +1,8 @@
 #include "links/webhook_definition.h"
 
 #include "tarrymq/io/http_proxy.h"
-#include "tarrymq/io/percent.h"
-#include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::links {
 namespace {
@@ -62,11 +60,8 @@ void collect_hidden_texts(LinkDefinition& out) {
   };
   // JSON and HTML may escape the characters between the parts.
   const auto hide_with_parts = [&hide](std::string_view text, size_t part_bytes_min) {
-    for (hide(text); !text.empty();) {
-      const std::string_view part = text.substr(0, text.find_first_of("/?&=;, +"));
-      hide(part, part_bytes_min);
-      text.remove_prefix(std::min(part.size() + 1, text.size()));
-    }
+    hide(text);
+    for (const std::string_view part : split(text, "/?&=;, +")) hide(part, part_bytes_min);
   };
   const auto hide_login = [&hide, &hide_with_parts](const LinkUri& uri) {
     if (!uri.user) return;

@@ -1,9 +1,8 @@
 #include "main/part_settings.h"
 
-#include "tarrymq/io/listening.h"
-
 #include <sys/resource.h>
 
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/settings/cluster_settings.h"

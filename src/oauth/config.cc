@@ -3,10 +3,9 @@
 #include <arpa/inet.h>
 
 #include "tarrymq/io/dialer.h"
-#include "tarrymq/io/percent.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/secret_file.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::oauth {
 namespace {
@@ -83,13 +82,13 @@ std::string read_scopes(Config& config) {
   std::string& prefix = config.scope_prefix;
   if (const size_t at = prefix.find("{id}"); at != std::string::npos)
     prefix.replace(at, 4, config.resource_server_id);
-  for (const std::string_view entry : parts_of(config.aliases, ";\n")) {
+  for (const std::string_view entry : items_of(config.aliases, ";\n")) {
     const size_t equals = entry.rfind('=');  // The name of a directory's group has some too.
     if (equals == std::string_view::npos || equals == 0)
       return bad("oauth_aliases", entry, "expected ROLE = SCOPE SCOPE; ROLE = SCOPE");
     const std::string role(without_white_space(entry.substr(0, equals)));
     auto& scopes = config.scopes_of_alias[percent_decode(role, false).value_or(role)];
-    for (std::string_view scope : parts_of(entry.substr(equals + 1), " \t,")) {
+    for (std::string_view scope : items_of(entry.substr(equals + 1), " \t,")) {
       const auto fault = [&scope] { return TokenGrant().add(scope, [](auto) { return ""; }); };
       if (fault() != nullptr && scope.starts_with(prefix)) scope.remove_prefix(prefix.size());
       if (const char* why = fault())
@@ -163,16 +162,6 @@ Result<Uri, std::string> parse_safe_url(std::string_view text) {
   if (url && !url->tls && !is_on_this_machine(*url))
     return std::string("it must begin with https://, unless its host is localhost");
   return url;
-}
-
-std::vector<std::string_view> parts_of(std::string_view text, const char* separators) {
-  std::vector<std::string_view> parts;
-  while (!text.empty()) {
-    const std::string_view part = text.substr(0, text.find_first_of(separators));
-    text.remove_prefix(std::min(part.size() + 1, text.size()));
-    if (const auto bare = without_white_space(part); !bare.empty()) parts.push_back(bare);
-  }
-  return parts;
 }
 
 }  // namespace tarry::oauth

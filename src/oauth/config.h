@@ -35,7 +35,4 @@ inline constexpr std::string_view kDiscoveryPath = "/.well-known/openid-configur
 Result<Uri, std::string> parse_safe_url(std::string_view text);
 bool is_on_this_machine(const Uri& url);
 
-/// Returns the parts between the separators that are not empty, without white space around them.
-std::vector<std::string_view> parts_of(std::string_view text, const char* separators);
-
 }  // namespace tarry::oauth

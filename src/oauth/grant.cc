@@ -2,9 +2,8 @@
 
 #include <algorithm>
 
-#include "tarrymq/io/percent.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 
@@ -90,14 +89,12 @@ const char* TokenGrant::add(std::string_view scope, const ScopePattern::Claims& 
   }
   if (word != "configure" && word != "write" && word != "read")
     return "a scope begins with configure:, write:, read: or tag:";
-  const auto slashes = std::ranges::count(scope, '/');
-  if (slashes < 1 || slashes > 2 || scope.starts_with('/'))
+  const std::vector<std::string_view> texts = split(scope, "/");
+  if (texts.size() < 2 || texts.size() > 3 || texts[0].empty())
     return "expected VHOST/NAME or VHOST/NAME/KEY, with %2F for a slash within one of them";
   std::optional<ScopePattern> parts[3];
-  for (int i = 0; i <= slashes; ++i) {
-    const std::string_view part = scope.substr(0, scope.find('/'));
-    scope.remove_prefix(std::min(part.size() + 1, scope.size()));
-    parts[i] = ScopePattern::parse(part, claims);
+  for (size_t i = 0; i < texts.size(); ++i) {
+    parts[i] = ScopePattern::parse(texts[i], claims);
     if (!parts[i]) return "a percent sign must be written as %25";
   }
   permissions.push_back({std::string(word), *parts[0], *parts[1], parts[2]});

@@ -42,9 +42,4 @@ inline bool has_text(const Json& value, std::string_view text) {
 
 inline std::string in_quotes(std::string_view text) { return "'" + peer_text(text) + "'"; }
 
-/// Adds an item to a list for people.
-inline void add_listed(std::string& list, std::string_view item, const char* between = ", ") {
-  list.append(list.empty() ? "" : between).append(item);
-}
-
 }  // namespace tarry::oauth

@@ -8,7 +8,7 @@
 #include <cerrno>
 #include <fstream>
 
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace tarry::oauth {

@@ -3,7 +3,7 @@
 #include <charconv>
 
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::oauth {
 namespace {
@@ -40,7 +40,7 @@ Result<Endpoints, std::string> Endpoints::read(const Json& document, const Confi
 int64_t lifetime_ms_of(std::string_view cache_control) {
   constexpr std::string_view kName = "max-age=";
   int64_t seconds = 0;
-  for (const std::string_view part : parts_of(cache_control, ",")) {
+  for (const std::string_view part : items_of(cache_control, ",")) {
     if (in_lower_case(part).starts_with(kName))
       std::from_chars(part.data() + kName.size(), part.data() + part.size(), seconds);
   }

@@ -4,7 +4,7 @@
 
 #include <set>
 
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::oauth {
 namespace {
@@ -160,7 +160,7 @@ class RightsReader {
       for (const Json& one : own) take_word(text_of(one), kind, by_server, true);
     } else {
       const bool is_list = kind == ClaimKind::asked || kind == ClaimKind::scopes;
-      const auto words = parts_of(text_of(own), " ");
+      const auto words = items_of(text_of(own), " ");
       const auto has_prefix = [this](std::string_view word) {
         return word.starts_with(config_.scope_prefix);
       };

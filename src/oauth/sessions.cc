@@ -2,6 +2,7 @@
 
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::oauth {
 namespace {
@@ -52,7 +53,7 @@ std::string lacks_tag(const TokenCheck& check) {
 std::string login_scopes(const Config& config) {
   std::string scopes = "openid profile";
   for (const std::string& item : config.pages_scopes) {
-    for (const std::string_view scope : parts_of(item, " "))
+    for (const std::string_view scope : items_of(item, " "))
       if (scope != "openid" && scope != "profile") add_listed(scopes, scope, " ");
   }
   return scopes;

@@ -1,7 +1,7 @@
 #pragma once
 
 #include "oauth/provider.h"
-#include "tarrymq/io/percent.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::oauth {
 

@@ -1,8 +1,7 @@
 #include "oauth/token.h"
 
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/connection_memory.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::oauth {
 namespace {

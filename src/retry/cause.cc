@@ -1,10 +1,12 @@
 #include "tarrymq/retry/cause.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <cstdint>
 #include <utility>
 
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -144,8 +146,8 @@ std::string cause_id(std::string_view cause) {
   uint64_t hash = 14695981039346656037U;  // FNV-1a
   for (const char c : cause) hash = (hash ^ static_cast<unsigned char>(c)) * 1099511628211U;
   hash ^= hash >> 32;
-  std::string id;
-  for (int digit = 0; digit < 12; ++digit, hash >>= 4) id += "0123456789abcdef"[hash & 15];
+  std::string id = fmt::format("{:012x}", hash & 0xffff'ffff'ffff);
+  std::ranges::reverse(id);  // Scripts have saved the ids, whose lowest digit comes first.
   return id;
 }
 

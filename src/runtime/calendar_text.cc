@@ -5,7 +5,7 @@
 #include <string>
 #include <utility>
 
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/zone_database.h"
 
 namespace tarry {
@@ -37,7 +37,7 @@ class CalendarReader {
  public:
   explicit CalendarReader(std::string_view text) : rest_(text) {}
 
-  std::optional<int64_t> read_ms() {
+  std::optional<int64_t> read_ms(ZonelessTime zoneless) {
     // Go ends with a reading of its monotonic clock.
     while (!rest_.empty() && !rest_.starts_with("m="))
       if (!read_part()) return std::nullopt;
@@ -45,6 +45,8 @@ class CalendarReader {
     if (year_ < 0 || minute.month() != month_ || minute.day() != day_ || minute.hour() != hour_ ||
         minute.minute() != minute_ || second_ > 60)
       return std::nullopt;
+    const bool has_zone = offset_s_ || !zone_name_.empty() || !abbreviation_.empty();
+    if (!has_zone && zoneless == ZonelessTime::refused) return std::nullopt;
     const auto seconds = unix_seconds(minute + second_);
     return seconds ? std::optional(*seconds * 1000 + ms_) : std::nullopt;
   }
@@ -161,11 +163,11 @@ class CalendarReader {
 
 }  // namespace
 
-std::optional<int64_t> parse_calendar_text_ms(std::string_view text) {
+std::optional<int64_t> parse_calendar_text_ms(std::string_view text, ZonelessTime zoneless) {
   constexpr size_t kBytesMax = 200;
   if (text.size() > kBytesMax) return std::nullopt;
   const std::string lower = in_lower_case(text);
-  return CalendarReader(lower).read_ms();
+  return CalendarReader(lower).read_ms(zoneless);
 }
 
 }  // namespace tarry

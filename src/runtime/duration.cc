@@ -1,12 +1,15 @@
 #include "tarrymq/runtime/duration.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/time/time.h>
+
 #include <algorithm>
 #include <charconv>
 #include <cmath>
-#include <ctime>
 #include <numeric>
 
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/calendar_text.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -50,29 +53,14 @@ std::string_view take_until(std::string_view& text, size_t end) {
   return taken;
 }
 
-/// Reads ISO 8601. It needs a zone, because a guess could choose the wrong hours.
+/// It needs a zone, because a guess could choose the wrong hours.
 std::optional<uint64_t> calendar_ms_of(std::string text) {
-  std::ranges::replace(text, 't', 'T');
-  std::ranges::replace(text, 'z', 'Z');
-  if (text.ends_with(" UTC")) text.replace(text.size() - 4, 4, "Z");
-  tm parts{};
-  const char* at = ::strptime(text.c_str(), "%Y-%m-%d", &parts);
-  if (at == nullptr || text.find('-') != 4) return {};  // strptime() also takes shorter years.
-  const int day = parts.tm_mday;
-  int64_t ms = int64_t{::timegm(&parts)} * 1000;
-  if (parts.tm_mday != day) return {};  // timegm() turns February 30 into a day in March.
-  at = ::strptime(at, *at == ' ' ? " %H:%M" : "T%H:%M", &parts);
-  if (at != nullptr && *at == ':') at = ::strptime(at, ":%S", &parts);
-  if (at == nullptr) return {};
-  if (*at == '.') {
-    for (int64_t weight = 100; *++at >= '0' && *at <= '9'; weight /= 10) ms += (*at - '0') * weight;
-  }
-  std::string zone = text.substr(static_cast<size_t>(at - text.c_str()));
   // A query turns the + of an offset into a space.
-  if (zone[0] == ' ' && zone[1] >= '0' && zone[1] <= '9') zone[0] = '+';
-  if (::strptime(zone.c_str(), "%z", &parts) != zone.c_str() + zone.size()) return {};
-  ms += (parts.tm_hour * 3600 + parts.tm_min * 60 + parts.tm_sec - parts.tm_gmtoff) * 1000;
-  return static_cast<uint64_t>(std::max<int64_t>(ms, 0));
+  const size_t space = text.rfind(' ');
+  if (space != text.npos && space > text.find(':') && absl::ascii_isdigit(text[space + 1]))
+    text[space] = '+';
+  const auto ms = parse_calendar_text_ms(text, ZonelessTime::refused);
+  return ms ? std::optional<uint64_t>(std::max<int64_t>(*ms, 0)) : std::nullopt;
 }
 
 struct Share {
@@ -98,7 +86,8 @@ std::optional<uint64_t> parse_duration_ms(std::string_view text, const DurationR
   do {
     const auto count = decimal_of(take_until(text, text.find_first_not_of(kDigits)));
     const bool is_bare = text.empty() && last_unit_ms == UINT64_MAX;
-    const std::string_view unit = without_spaces(take_until(text, text.find_first_of(kDigits)));
+    const std::string_view unit =
+        without_white_space(take_until(text, text.find_first_of(kDigits)));
     const uint64_t unit_ms = is_bare ? rule.bare_unit_ms : unit_ms_of(unit);
     if (!count || unit_ms == 0 || unit_ms >= last_unit_ms || (unit == "M" && !rule.months))
       return {};
@@ -176,11 +165,7 @@ std::optional<uint64_t> parse_instant_ms(std::string_view text, uint64_t now_ms,
 }
 
 std::string instant_text(int64_t ms) {
-  const auto seconds = static_cast<time_t>(ms / 1000);
-  tm parts{};
-  char text[40];
-  if (::gmtime_r(&seconds, &parts) == nullptr) return std::to_string(ms);
-  return {text, std::strftime(text, sizeof text, "%Y-%m-%dT%H:%M:%SZ", &parts)};
+  return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixMillis(ms), absl::UTCTimeZone());
 }
 
 std::optional<Rate> parse_rate(std::string_view text) {

@@ -4,7 +4,7 @@
 #include <array>
 #include <vector>
 
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
@@ -221,12 +221,12 @@ std::string json_summary(Lines::const_iterator line, Lines::const_iterator end) 
   std::string chosen, all;
   for (; line != end && is_blank(line->front()); ++line) {
     Text text = trimmed(*line);
-    all.append(all.empty() ? "" : " ").append(text);
+    add_listed(all, text, " ");
     if (text.ends_with('{') || text.ends_with('[')) continue;
     if (text.ends_with(',')) text.remove_suffix(1);
     const std::string key = in_lower_case(text.substr(0, text.find('"', 1)));
     if (std::ranges::any_of(kKeyEndings, [&](Text ending) { return key.ends_with(ending); }))
-      chosen.append(chosen.empty() ? "" : ", ").append(text);
+      add_listed(chosen, text);
   }
   return chosen.empty() ? all : chosen;
 }
@@ -286,12 +286,8 @@ Text ending_of(Text text, size_t bytes_max, Text mark) {
 std::string error_line(std::string_view error) {
   std::string plain;
   if (contains(error, "\x1b")) error = plain = without_colours(error);
-  Lines lines;
-  for (Text rest = error; !rest.empty();) {
-    const Text line = rest.substr(0, rest.find('\n'));
-    if (!trimmed(line).empty()) lines.push_back(line);
-    rest.remove_prefix(std::min(rest.size(), line.size() + 1));
-  }
+  Lines lines = split(error, "\n");
+  std::erase_if(lines, [](Text line) { return trimmed(line).empty(); });
   if (lines.empty()) return {};
   if (lines.size() > 1 && lines[1] == kShortenedNote)
     return shortened_line(lines[0], kErrorLineBytesMax);

@@ -20,6 +20,7 @@
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
 #include "tarrymq/runtime/sandbox_thread.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -213,7 +214,7 @@ std::string unknown_category(std::string_view name) {
   std::string all;
   for (std::string_view known : kCategories) {
     if (known == name) return "";
-    all += (all.empty() ? "" : ", ") + std::string(known);
+    add_listed(all, known);
   }
   return "unknown category; expected one of " + all;
 }
@@ -262,10 +263,7 @@ bool set_log_level(std::string_view level) {
 
 std::string set_log_levels(std::string_view levels) {
   std::map<std::string, spdlog::level::level_enum, std::less<>> wanted;
-  while (!levels.empty()) {
-    const std::string_view one = levels.substr(0, levels.find(','));
-    levels.remove_prefix(std::min(one.size() + 1, levels.size()));
-    if (one.empty()) continue;
+  for (const std::string_view one : items_of(levels, ",")) {
     const size_t equals = one.find('=');
     if (equals == std::string_view::npos || equals == 0 || !is_level(one.substr(equals + 1))) {
       return "'" + std::string(one) +

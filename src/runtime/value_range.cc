@@ -6,8 +6,7 @@
 #include <optional>
 
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace value_range {
@@ -19,7 +18,7 @@ constexpr DurationRule kDelayRule{.bare_unit_ms = 1};
 
 /// Also takes a number such as 5.0 or 1e3. One that is too large for 63 bits gives the largest.
 std::optional<int64_t> integer_in(std::string_view text) {
-  text = without_spaces(text);
+  text = without_white_space(text);
   if (text.starts_with('+')) text.remove_prefix(1);
   const char* end = text.data() + text.size();
   int64_t whole = text.starts_with('-') ? INT64_MIN : INT64_MAX;
@@ -32,7 +31,7 @@ std::optional<int64_t> integer_in(std::string_view text) {
 }
 
 std::optional<int64_t> number_in(std::string_view text, Type type) {
-  if (type == Type::percent && without_spaces(text).ends_with('%'))
+  if (type == Type::percent && without_white_space(text).ends_with('%'))
     text = text.substr(0, text.rfind('%'));
   if (const auto number = integer_in(text); number || type != Type::duration) return number;
   const auto ms = parse_duration_ms(text, kAgeRule);
@@ -41,12 +40,8 @@ std::optional<int64_t> number_in(std::string_view text, Type type) {
 
 std::vector<std::string_view> parts_between(char separator, std::string_view text, size_t most) {
   if (static_cast<size_t>(std::ranges::count(text, separator)) >= most) return {};
-  std::vector<std::string_view> parts;
-  for (size_t begin = 0; begin <= text.size();) {
-    const size_t end = std::min(text.find(separator, begin), text.size());
-    parts.push_back(without_spaces(text.substr(begin, end - begin)));
-    begin = end + 1;
-  }
+  std::vector<std::string_view> parts = split(text, {&separator, 1});
+  for (std::string_view& part : parts) part = without_white_space(part);
   return parts;
 }
 
@@ -54,7 +49,8 @@ bool matches_word(std::string_view text, std::string_view word) {
   const bool is_path = word.ends_with(":PATH");
   if (!is_path && !word.ends_with(":NAME")) return text == word;
   word = word.substr(0, word.find(':') + 1);
-  const size_t bytes = text.starts_with(word) ? without_spaces(text.substr(word.size())).size() : 0;
+  const size_t bytes =
+      text.starts_with(word) ? without_white_space(text.substr(word.size())).size() : 0;
   return bytes >= 1 && bytes <= UINT8_MAX &&
          !(is_path && parse_json_path(text.substr(word.size())).empty());
 }
@@ -145,7 +141,7 @@ std::vector<std::string_view> ValueRange::words_in(std::string_view text) const 
 
 std::vector<std::string> parse_json_path(std::string_view text) {
   constexpr size_t kStepsMax = 16;
-  std::string dotted(without_spaces(text));
+  std::string dotted(without_white_space(text));
   // What else JSONPath has would be taken for a name, and would silently give no keys.
   if (dotted == "$" || dotted.find_first_of(",*?'\"") != dotted.npos) return {};
   std::ranges::replace(dotted, '[', '.');
@@ -160,10 +156,10 @@ Result<std::vector<uint64_t>, std::string> parse_delays(std::string_view text) {
   using namespace value_range;
   constexpr ValueRange kList{Type::delays};
   if (text.empty()) return "got an empty text, " + kList.expected();
+  if (static_cast<size_t>(std::ranges::count(text, ',')) >= kDelaysMax)
+    return "got too many entries, " + kList.expected();
   std::vector<uint64_t> list;
-  for (size_t begin = 0; begin <= text.size();) {
-    if (list.size() == kDelaysMax) return "got too many entries, " + kList.expected();
-    const std::string_view entry = text.substr(begin, text.find(',', begin) - begin);
+  for (const std::string_view entry : split(text, ",")) {
     const auto number = integer_in(entry);
     const auto ms = parse_duration_ms(number ? std::to_string(*number) : entry, kDelayRule);
     if (!ms) {
@@ -171,14 +167,13 @@ Result<std::vector<uint64_t>, std::string> parse_delays(std::string_view text) {
              duration_form(kDelayRule);
     }
     list.push_back(*ms);
-    begin += entry.size() + 1;
   }
   return list;
 }
 
 std::string delays_text(const std::vector<uint64_t>& delays_ms) {
   std::string out;
-  for (const uint64_t one : delays_ms) out += (out.empty() ? "" : ",") + stored_duration_text(one);
+  for (const uint64_t one : delays_ms) add_listed(out, stored_duration_text(one), ",");
   return out;
 }
 

@@ -4,8 +4,8 @@
 #include <boost/asio/ip/address.hpp>
 #include <cctype>
 
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -22,23 +22,6 @@ std::optional<boost::asio::ip::address> numeric_host(const std::string& host) {
 SettingError setting_error(std::string_view name, std::string_view value, std::string_view why) {
   return {printable("bad setting " + std::string(name) + " = \"" + std::string(value) +
                     "\": " + std::string(why))};
-}
-
-std::string_view without_outer_space(std::string_view text) {
-  constexpr std::string_view kSpace = " \t\r\n";
-  text = text.substr(0, text.find_last_not_of(kSpace) + 1);
-  return text.substr(std::min(text.find_first_not_of(kSpace), text.size()));
-}
-
-std::vector<std::string_view> list_items(std::string_view list) {
-  std::vector<std::string_view> items;
-  while (!list.empty()) {
-    const size_t comma = std::min(list.find(','), list.size());
-    const std::string_view item = without_outer_space(list.substr(0, comma));
-    if (!item.empty()) items.push_back(item);
-    list.remove_prefix(std::min(comma + 1, list.size()));
-  }
-  return items;
 }
 
 bool is_plain_name(std::string_view name) {
@@ -60,7 +43,7 @@ bool is_loopback_host(const std::string& host) {
 }
 
 std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPort parsed) {
-  text = without_outer_space(text);
+  text = without_white_space(text);
   if (text.empty()) return parsed;
   std::string_view host = text;
   std::optional<std::string_view> port;
@@ -87,7 +70,7 @@ std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPor
 }
 
 Result<std::vector<std::string>, SettingError> parse_bind(const Settings& settings) {
-  const std::vector<std::string_view> items = list_items(settings.bind);
+  const std::vector<std::string_view> items = items_of(settings.bind, ",");
   std::vector<std::string> hosts;
   for (const std::string_view item : items) {
     const auto parsed = parse_host_and_port(item, {});

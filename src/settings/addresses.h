@@ -12,11 +12,6 @@ namespace tarry {
 
 SettingError setting_error(std::string_view name, std::string_view value, std::string_view why);
 
-std::string_view without_outer_space(std::string_view text);
-
-/// Returns the items of a comma-separated list that are not empty.
-std::vector<std::string_view> list_items(std::string_view list);
-
 struct HostAndPort {
   std::string host;  // without brackets
   uint16_t port = 0;

@@ -10,6 +10,7 @@
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/secret_file.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -41,7 +42,7 @@ Result<std::vector<Uri>, SettingError> parse_etcd_endpoints(const Settings& s) {
   const bool tls = !s.etcd_ca_file.empty() || !s.etcd_cert_file.empty();
   const UriForm form{"http", "", kDefaultEtcdPort, kDefaultEtcdPort, tls ? "https" : "http"};
   std::vector<Uri> urls;
-  for (const std::string_view part : list_items(list)) {
+  for (const std::string_view part : items_of(list, ",")) {
     std::string text(part);
     for (size_t at; (at = text.find("// ")) != text.npos;)
       text.erase(at + 2, 1);  // a harmless slip
@@ -71,7 +72,7 @@ Result<ClusterAddresses, SettingError> parse_cluster_addresses(const Settings& s
   if (!etcd) return etcd.error();
   std::vector<std::string> hosts;
   uint16_t port = 0;
-  for (const std::string_view item : list_items(s.cluster_bind)) {
+  for (const std::string_view item : items_of(s.cluster_bind, ",")) {
     const auto bind = parse_host_and_port(item, {"", port});
     if (!bind) return setting_error("cluster_bind", s.cluster_bind, kExpected);
     if (port != 0 && port != bind->port)
@@ -116,7 +117,7 @@ std::optional<SettingError> unused_cluster_setting(const Settings& s) {
       {"etcd_key_file", !s.etcd_key_file.empty()}};
   std::string names;
   for (const auto& [name, is_given] : given) {
-    if (is_given) names += (names.empty() ? "" : ", ") + std::string(name);
+    if (is_given) add_listed(names, name);
   }
   if (names.empty()) return std::nullopt;
   return setting_error(

@@ -6,8 +6,8 @@
 #include "settings/addresses.h"
 #include "settings/convert_state.h"
 #include "settings/foreign_keys.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/settings/foreign_config.h"
 
 namespace tarry {
@@ -18,7 +18,7 @@ namespace {
 std::string size_in_bytes(const std::string& text) {
   char* end = nullptr;
   const double number = std::strtod(text.c_str(), &end);
-  const std::string unit(without_outer_space(end));
+  const std::string unit(without_white_space(end));
   const size_t power = unit.empty() ? unit.npos : std::string_view("kmgt").find(unit.front());
   if (end == text.c_str() || power == unit.npos) return text;
   const std::string rest = unit.substr(1);
@@ -156,8 +156,8 @@ class Conversion : ConversionState {
           std::ranges::count(hosts, host) > 0)
         continue;
       hosts.push_back(host);
-      add_to_list(bind, host);
-      add_to_list(keys, entry.first, ' ');
+      add_listed(bind, host, ",");
+      add_listed(keys, entry.first, " ");
     }
     if (hosts.empty()) hosts = {bind = "127.0.0.1"};
     set("bind", bind, keys.empty() ? "no common address" : keys);
@@ -206,7 +206,7 @@ class Conversion : ConversionState {
           "ssl_options.versions");
     std::string ciphers, suites;
     for (const auto& [key, cipher] : take_all("ssl_options.ciphers"))
-      add_to_list(cipher.starts_with("TLS_") ? suites : ciphers, cipher, ':');
+      add_listed(cipher.starts_with("TLS_") ? suites : ciphers, cipher, ":");
     if (!ciphers.empty()) set("tls_ciphers", ciphers, "ssl_options.ciphers");
     if (!suites.empty()) set("tls_ciphersuites", suites, "ssl_options.ciphers");
   }
@@ -243,7 +243,7 @@ class Conversion : ConversionState {
       const std::string name = key.substr(key.find('.') + 1);
       if (!restricts(key, value, "true", "false")) continue;
       has_default = has_default || name == user;
-      add_to_list(names, name);
+      add_listed(names, name, ",");
     }
     if (!has_default) set("default_user_loopback_only", "false", "loopback_users");
     if (!names.empty() && !(has_default && names == "guest"))

@@ -2,24 +2,17 @@
 #include <algorithm>
 #include <iterator>
 #include <set>
-#include <sstream>
 
 #include "settings/convert_state.h"
 #include "settings/oauth_settings.h"
-#include "tarrymq/io/percent.h"
 #include "tarrymq/io/uri.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
 
-std::vector<std::string> spaced_words(const std::string& text) {
-  std::istringstream words(text);
-  return {std::istream_iterator<std::string>(words), {}};
-}
-
 bool is_one_of(const std::string& word, const char* words) {
-  return std::ranges::count(spaced_words(words), word) > 0;
+  return std::ranges::count(items_of(words, kWhiteSpace), word) > 0;
 }
 
 bool is_provider_url(const std::string& text, bool may_have_query) {
@@ -76,7 +69,8 @@ class OAuthConversion : public ConversionState {
   }
   void rename_words(const std::string& key, std::string_view name) {
     std::string list;
-    for (const auto& word : spaced_words(take(key).value_or(""))) add_to_list(list, word);
+    const std::string words = take(key).value_or("");
+    for (const auto& word : items_of(words, kWhiteSpace)) add_listed(list, word, ",");
     if (!list.empty()) set(name, list, key);
   }
 
@@ -137,7 +131,7 @@ class OAuthConversion : public ConversionState {
     std::multimap<size_t, std::string> in_order;  // 10 comes after 9.
     for (const auto& [key, claim] : take_all(names)) in_order.emplace(key.size(), claim);
     std::string claims;
-    for (const auto& entry : in_order) add_to_list(claims, entry.second);
+    for (const auto& entry : in_order) add_listed(claims, entry.second, ",");
     if (!claims.empty()) require("oauth_username_claims", claims, names);
     convert_aliases();
     convert_keys();
@@ -162,13 +156,14 @@ class OAuthConversion : public ConversionState {
         const auto name = given.find(key.substr(0, key.rfind('.')) + ".alias");
         role = name == given.end() ? "" : name->second;
       }
-      if (spaced_words(role).empty() || role.find("$(") != role.npos) {
+      if (items_of(role, kWhiteSpace).empty() || role.find("$(") != role.npos) {
         remark(key, "not converted, because the alias has no plain name");
         continue;
       }
-      for (const std::string& word : spaced_words(value)) {
+      for (const std::string_view item : items_of(value, kWhiteSpace)) {
+        const std::string word(item);
         if (word.starts_with(prefix) && is_known_scope(word.substr(prefix.size())))
-          add_to_list(scopes, percent_encode(word.substr(prefix.size()), ":/*%{}$()#@"), ' ');
+          add_listed(scopes, percent_encode(word.substr(prefix.size()), ":/*%{}$()#@"), " ");
         else
           remark(key, "'" + word + "' is left out, because it is no scope with the prefix '" +
                           prefix + "'");
@@ -183,7 +178,7 @@ class OAuthConversion : public ConversionState {
     const auto allowed = take_all("auth_oauth2.algorithms");
     for (const auto& [key, name] : allowed) {
       if (is_one_of(name, "RS256 RS384 RS512 PS256 PS384 PS512 ES256 ES384"))
-        add_to_list(algorithms, name);
+        add_listed(algorithms, name, ",");
       else
         remark(key, name + " is not supported; have the provider sign with RS256 or ES256");
     }
@@ -196,7 +191,7 @@ class OAuthConversion : public ConversionState {
       std::erase(id, '\\');  // A dot within a name is written as \. there.
       if (id.empty() || id[0] == '/' || file.empty() || (id + file).find_first_of(",=") != id.npos)
         lacking_ = "oauth_key_files";
-      add_to_list(files, id + "=" + file);
+      add_listed(files, id + "=" + file, ",");
     }
     if (!files.empty()) require("oauth_key_files", files, top);
     rename_url("auth_oauth2.jwks_uri", "oauth_jwks_uri");
@@ -228,7 +223,7 @@ class OAuthConversion : public ConversionState {
     const std::string key = is_set(kName) ? settings_.at(kName).key : top_;
     std::string claims;
     for (const std::string& claim : setting_items(text_of(kName))) {
-      if (claim != "scope") add_to_list(claims, claim);
+      if (claim != "scope") add_listed(claims, claim, ",");
     }
     settings_.erase(kName);
     if (!claims.empty()) set(kName, claims, key);

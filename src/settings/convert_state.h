@@ -7,10 +7,6 @@
 
 namespace tarry {
 
-inline void add_to_list(std::string& list, const std::string& item, char separator = ',') {
-  list += (list.empty() ? "" : std::string(1, separator)) + item;
-}
-
 /// What the steps of a conversion share: the keys that are left, and the result so far.
 class ConversionState {
  protected:

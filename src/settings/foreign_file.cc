@@ -4,6 +4,7 @@
 
 #include "settings/addresses.h"
 #include "tarrymq/runtime/shell_word.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/settings/foreign_config.h"
 
 namespace tarry {
@@ -18,7 +19,7 @@ std::string_view bare_value(std::string_view value, ForeignFile::Format format, 
   const size_t comment = format == ForeignFile::Format::rabbitmq
                              ? value.find('#')
                              : std::min(value.find(" #"), value.find(" ;"));
-  return without_outer_space(value.substr(0, comment));
+  return without_white_space(value.substr(0, comment));
 }
 
 bool is_lavinmq_section(std::string_view name) {
@@ -36,12 +37,12 @@ ForeignFile parse_foreign_file(std::string_view text) {
   std::string section;
   for (size_t number = 1; !text.empty(); ++number) {
     const size_t end = std::min(text.find_first_of("\r\n"), text.size());
-    const std::string_view line = without_outer_space(text.substr(0, end));
+    const std::string_view line = without_white_space(text.substr(0, end));
     text.remove_prefix(text.substr(end).starts_with("\r\n") ? end + 2
                                                             : std::min(end + 1, text.size()));
     if (line.empty() || line.find_first_of("#;%") == 0) continue;
     if (line.starts_with('[')) {
-      const std::string_view name = without_outer_space(line.substr(1, line.find(']') - 1));
+      const std::string_view name = without_white_space(line.substr(1, line.find(']') - 1));
       if (file.values.empty() && (name.empty() || name.starts_with('{')))
         return {ForeignFile::Format::erlang, {}, {}};
       if (is_lavinmq_section(name)) file.format = ForeignFile::Format::lavinmq;
@@ -49,12 +50,12 @@ ForeignFile parse_foreign_file(std::string_view text) {
       continue;
     }
     const size_t equals = line.find('=');
-    const std::string key(without_outer_space(line.substr(0, equals)));
+    const std::string key(without_white_space(line.substr(0, equals)));
     if (equals == line.npos || key.empty()) {
       file.other_lines.push_back(number);
       continue;
     }
-    file.values[section + key] = bare_value(without_outer_space(line.substr(equals + 1)),
+    file.values[section + key] = bare_value(without_white_space(line.substr(equals + 1)),
                                             file.format, key == "default_pass");
   }
   return file;

@@ -1,6 +1,7 @@
 #include "settings/oauth_settings.h"
 
-#include "tarrymq/io/percent.h"
+#include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 
@@ -83,7 +84,7 @@ std::vector<SettingRow> oauth_setting_rows() {
 }
 
 void add_oauth_alias(std::string& aliases, std::string_view role, std::string_view scopes) {
-  aliases += (aliases.empty() ? "" : "; ") + percent_encode(role, " /:=,@") + " = ";
+  add_listed(aliases, percent_encode(role, " /:=,@") + " = ", "; ");
   for (const char& c : scopes)
     aliases += c == ';' || c == '=' ? percent_encode({&c, 1}) : std::string(1, c == '\n' ? ' ' : c);
 }

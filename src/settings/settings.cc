@@ -1,5 +1,7 @@
 #include "tarrymq/settings/settings.h"
 
+#include <absl/strings/ascii.h>
+
 #include <algorithm>
 
 #include "settings/addresses.h"
@@ -8,9 +10,9 @@
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/secret_file.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 #include "tarrymq/runtime/whole_number.h"
 #include "tarrymq/settings/cluster_settings.h"
@@ -20,16 +22,6 @@ namespace tarry {
 namespace {
 
 constexpr std::string_view kEnvironmentPrefix = "TARRYMQ_";
-
-std::vector<std::string_view> split_choices(std::string_view choices) {
-  std::vector<std::string_view> words;
-  while (!choices.empty()) {
-    size_t bar = std::min(choices.find('|'), choices.size());
-    words.push_back(choices.substr(0, bar));
-    choices.remove_prefix(std::min(bar + 1, choices.size()));
-  }
-  return words;
-}
 
 /// Returns 0 unless the setting is a duration.
 uint64_t unit_ms_of_setting(const SettingRow& row) {
@@ -54,7 +46,7 @@ bool apply(const SettingRow& row, std::string_view value, Settings& settings) {
     return value == "true" || value == "false";
   }
   if (!row.choices.empty()) {
-    auto words = split_choices(row.choices);
+    auto words = items_of(row.choices, "|");
     if (std::find(words.begin(), words.end(), value) == words.end()) return false;
   } else if (value.empty() && !row.may_be_empty) {
     return false;
@@ -198,7 +190,7 @@ bool setting_allows(const SettingRow& row, std::string_view value) {
 }
 
 std::vector<std::string> setting_items(std::string_view list) {
-  const std::vector<std::string_view> items = list_items(list);
+  const std::vector<std::string_view> items = items_of(list, ",");
   return {items.begin(), items.end()};
 }
 
@@ -209,10 +201,7 @@ std::string setting_flag(const SettingRow& row) {
 }
 
 std::string setting_environment_name(const SettingRow& row) {
-  std::string name(kEnvironmentPrefix);
-  for (unsigned char c : row.name)
-    name += static_cast<char>(c >= 'a' && c <= 'z' ? c - 'a' + 'A' : c);
-  return name;
+  return absl::AsciiStrToUpper(std::string(kEnvironmentPrefix).append(row.name));
 }
 
 std::string setting_allowed(const SettingRow& row) {
@@ -222,7 +211,7 @@ std::string setting_allowed(const SettingRow& row) {
   if (std::holds_alternative<bool Settings::*>(row.field)) return "true or false";
   if (row.choices.empty()) return row.may_be_empty ? "any text" : "a text value that is not empty";
   std::string allowed = "one of ";
-  for (auto word : split_choices(row.choices)) {
+  for (auto word : items_of(row.choices, "|")) {
     if (!allowed.ends_with(" ")) allowed += ", ";
     allowed += word;
   }
@@ -301,7 +290,7 @@ Result<SettingLayer, SettingError> read_rabbitmq_environment(const char* const* 
     const std::string_view name =
         key.starts_with("default_") ? own_name_of_foreign_key(plain_key) : "";
     if (name.empty()) {
-      if (!is_link_variable(key, value)) ignored += (ignored.empty() ? "" : ", ") + variable;
+      if (!is_link_variable(key, value)) add_listed(ignored, variable);
       continue;
     }
     if (is_file) {

@@ -1,8 +1,7 @@
-#include "tarrymq/broker/cron.h"
-
 #include <algorithm>
 
 #include "fuzz/fuzz_support.h"
+#include "tarrymq/broker/cron.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/whole_number.h"
 

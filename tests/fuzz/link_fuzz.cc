@@ -9,7 +9,7 @@
 #include "links/forward.h"
 #include "links/webhook.h"
 #include "tarrymq/amqp/table_view.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace {
 using namespace tarry;

@@ -4,9 +4,7 @@
 
 #include <algorithm>
 
-#include "tarrymq/io/percent.h"
 #include "tarrymq/io/uri.h"
-
 #include "tarrymq/runtime/version.h"
 
 namespace ctl {
@@ -107,8 +105,9 @@ Json Answer::json() const {
 void Target::read_uri(const std::string& text) {
   constexpr const char* kExample = "http://user:password@host:15672";
   const auto usual = static_cast<uint16_t>(port);
-  const auto uri = tarry::Uri::parse(text, {"http", kExample, usual, usual, scheme, host, true});
-  if (!uri) throw Failure{kExitUsage, option + ": " + uri.error()};
+  const auto uri = tarry::Uri::parse(text, {"http", kExample, usual, usual, scheme, host});
+  const bool has_comma = text.find(',') != text.npos;
+  if (!uri) throw Failure{kExitUsage, option + ": " + (has_comma ? kListRule : uri.error())};
   if (uri->path.find('@') != std::string::npos)
     throw Failure{kExitUsage,
                   option + ": write / in a password as %2F; it must have the form " + kExample};
@@ -117,6 +116,7 @@ void Target::read_uri(const std::string& text) {
   port = uri->where.port;
   user = uri->user.value_or(user);
   password = uri->password.value_or(password);
+  may_be_list = (user + password).find(',') != text.npos && has_comma;
   prefix = uri->path.substr(0, uri->path.find_last_not_of('/') + 1);
   if (prefix.ends_with("/api")) prefix.resize(prefix.rfind('/'));
 }

@@ -13,6 +13,7 @@
 #include "ctl/display_text.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/io/privacy.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace ctl {
@@ -241,7 +242,7 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
   for (const auto& [section, entries] : definitions.items()) {
     if (!entries.is_array() || entries.empty()) continue;
     total += entries.size();
-    sections += (sections.empty() ? "" : ", ") + section + ": " + std::to_string(entries.size());
+    tarry::add_listed(sections, section + ": " + std::to_string(entries.size()));
   }
   if (total == 0) return "";
   return "import " + counted(total, "definition") + " (" + sections + ")" +

@@ -1,4 +1,6 @@
 // Shovels, webhooks and federation. Their lists are in list_commands.cc.
+#include <absl/strings/str_split.h>
+
 #include <span>
 #include <sstream>
 
@@ -74,12 +76,8 @@ constexpr LinkKey kUpstreamKeys[] = {
 Json text_or_file(const std::string& given) {
   if (!given.starts_with('@')) return given;
   const std::string name = given.substr(1);
-  std::istringstream file(read_file(name));
-  Json lines = Json::array();
-  for (std::string line; std::getline(file, line);) {
-    if (line.ends_with('\r')) line.pop_back();
-    if (!line.empty()) lines.push_back(line);
-  }
+  const Json lines = std::vector<std::string>(
+      absl::StrSplit(read_file(name), absl::ByAnyChar("\r\n"), absl::SkipEmpty()));
   if (lines.empty()) throw Failure{kExitUsage, (name == "-" ? "the input" : name) + " is empty"};
   return lines.size() == 1 ? lines.front() : lines;
 }

@@ -1,4 +1,6 @@
 // The list_* commands, which print chosen columns of a list from the HTTP API.
+#include <absl/strings/str_split.h>
+
 #include <algorithm>
 #include <iterator>
 #include <set>
@@ -8,6 +10,7 @@
 #include "ctl/retry_settings.h"
 #include "ctl/spelling.h"
 #include "tarrymq/queue/figure_table.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -39,11 +42,6 @@ std::string default_queue_columns() {
     if (row.default_column) columns.append(" ").append(row.field);
   }
   return columns;
-}
-
-std::vector<std::string> words_of(const std::string& text) {
-  std::istringstream words(text);
-  return {std::istream_iterator<std::string>(words), {}};
 }
 
 const List kLists[] = {
@@ -158,7 +156,8 @@ std::string remark_on_column(const std::string& column, const Json& rows,
 
 /// Returns the fields that the table names, and the dotted paths in the first row at `at`.
 std::vector<std::string> known_fields(Session& session, const List& what, const std::string& at) {
-  std::vector<std::string> fields = words_of(what.columns + " " + what.other_fields);
+  std::vector<std::string> fields =
+      absl::StrSplit(what.columns + " " + what.other_fields, ' ', absl::SkipEmpty());
   if (std::string_view(what.base) == "queues") {
     for (const tarry::FigureRow& row : tarry::kFigureTable) {
       if (!row.field.empty()) fields.emplace_back(row.field);
@@ -223,11 +222,12 @@ void remark_on_planned(const Session& session, const Json& queues) {
 void list(Session& session, const List& what, const ListOptions& options, const std::string& at,
           const VhostFilter& vhosts) {
   std::vector<std::string> columns =
-      options.columns.empty() ? words_of(what.columns) : options.columns;
+      options.columns.empty() ? std::vector<std::string>(absl::StrSplit(what.columns, ' '))
+                              : options.columns;
   if (options.columns.empty() && options.all_vhosts) columns.insert(columns.begin(), "vhost");
   std::vector<std::string> typed = options.columns;
   std::string wanted;
-  for (const std::string& column : columns) wanted += (wanted.empty() ? "" : ",") + column;
+  for (const std::string& column : columns) tarry::add_listed(wanted, column, ",");
   if (vhosts.name) wanted += std::string(",") + what.vhost_field;
   const bool of_clients = options.columns.empty() && what.columns.starts_with("name user ");
   if (of_clients) wanted += ",auth";

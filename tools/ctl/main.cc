@@ -9,9 +9,8 @@
 #include "ctl/help/tasks.h"
 #include "ctl/spelling.h"
 #include "tarrymq/io/privacy.h"
-#include "tarrymq/io/uri.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/shell_word.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
@@ -75,14 +74,11 @@ void add_options(CLI::App& app, ctl::Session& session) {
 
 /// The URI first, then what the other options say over it.
 ctl::Target target_at(const CLI::App& app, const ctl::Target& said, const std::string& uri) {
-  if (tarry::UriParts::split(uri, true).server.find(',') != std::string_view::npos)
-    throw ctl::Failure{ctl::kExitUsage, std::string("--uri: ") + ctl::kListRule};
   ctl::Target target;
   target.ca_file = said.ca_file;
   target.insecure = said.insecure;
   target.timeout_s = said.timeout_s;
   target.read_uri(uri);
-  target.may_be_list = tarry::UriParts::split(uri, true).login.value_or("").find(',') != uri.npos;
   if (app.count("--hostname") > 0) target.host = said.host;
   if (app.count("--port") > 0) target.port = said.port;
   if (app.count("--user") > 0) target.user = said.user;

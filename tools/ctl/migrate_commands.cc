@@ -11,7 +11,7 @@
 #include "ctl/retry_settings.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/links/blocking_client.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {

@@ -4,8 +4,7 @@
 #include <iostream>
 
 #include "ctl/command.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace ctl {

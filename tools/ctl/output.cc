@@ -1,5 +1,6 @@
 #include "ctl/output.h"
 
+#include <absl/strings/str_join.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -76,9 +77,8 @@ std::string cell(const Json& value) {
 }
 
 std::string joined(const Json& values, const char* separator) {
-  std::string out;
-  for (const Json& value : values) out += (out.empty() ? "" : separator) + cell(value);
-  return out;
+  return absl::StrJoin(values, separator,
+                       [](std::string* out, const Json& one) { *out += cell(one); });
 }
 
 Json at_path(const Json& object, const std::string& path) {

@@ -4,6 +4,7 @@
 #include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/retry_settings.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -12,7 +13,7 @@ namespace {
 std::string by_reason(const Json& counts) {
   std::string out;
   for (const auto& [reason, count] : counts.items())
-    out += (out.empty() ? "" : ", ") + cell(count) + " " + reason;
+    tarry::add_listed(out, cell(count) + " " + reason);
   return out.empty() ? "none" : out;
 }
 

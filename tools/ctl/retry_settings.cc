@@ -1,8 +1,10 @@
 #include "ctl/retry_settings.h"
-#include "tarrymq/runtime/duration.h"
 
 #include <algorithm>
 #include <iostream>
+
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -100,7 +102,7 @@ void add_setting_options(CLI::App& command, SettingKeys keys, Json& body) {
 
 std::string setting_flags(SettingKeys keys) {
   std::string flags;
-  for (const SettingKey& key : keys) flags += (flags.empty() ? "" : ", ") + flag_of(key);
+  for (const SettingKey& key : keys) tarry::add_listed(flags, flag_of(key));
   return flags;
 }
 
@@ -127,7 +129,7 @@ std::string settings_text(const Json& settings) {
   std::string text;
   for (const std::string& key : setting_keys()) {
     const Json value = at_path(settings, key);
-    if (!value.is_null()) text += (text.empty() ? "" : " ") + key + "=" + cell(value);
+    if (!value.is_null()) tarry::add_listed(text, key + "=" + cell(value), " ");
   }
   return text.empty() ? "none" : text;
 }

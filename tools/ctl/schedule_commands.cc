@@ -1,6 +1,6 @@
 // Schedules. Their list is in list_commands.cc.
 #include "ctl/command.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace ctl {

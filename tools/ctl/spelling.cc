@@ -1,21 +1,20 @@
 #include "ctl/spelling.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 #include <cstdint>
 #include <utility>
 
 #include "tarrymq/runtime/edit_distance.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
 
 /// Removes the differences that do not count: case, and '-' in place of '_'.
-std::string folded(std::string name) {
-  for (char& c : name) {
-    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-    if (c == '-') c = '_';
-  }
-  return name;
+std::string folded(const std::string& name) {
+  return absl::StrReplaceAll(tarry::in_lower_case(name), {{"-", "_"}});
 }
 
 /// Returns whether `word` is a part of `name`, or starts like it and only leaves letters out.

@@ -9,6 +9,7 @@
 #include "ctl/command.h"
 #include "ctl/display_text.h"
 #include "ctl/failures/selection.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -83,8 +84,11 @@ std::string describe_alarms(const Json& details) {
   std::string out;
   for (const Json& alarm : at_path(details, "alarms")) {
     const std::string reason = cell(at_path(alarm, "reason"));
-    out += (out.empty() ? "" : "; ") + cell(at_path(alarm, "resource")) + " alarm on " +
-           cell(at_path(alarm, "node")) + (reason.empty() ? "" : " (" + reason + ")");
+    tarry::add_listed(out,
+                      cell(at_path(alarm, "resource")) + " alarm on " +
+                          cell(at_path(alarm, "node")) +
+                          (reason.empty() ? "" : " (" + reason + ")"),
+                      "; ");
   }
   return out;
 }

@@ -19,6 +19,7 @@
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
 
 namespace {
@@ -70,7 +71,7 @@ std::string route_of(const RecordView& view) {
 std::string counts_text(Counts counts) {
   std::string text;
   for (const auto& [state, word] : kStateWords)
-    text += (text.empty() ? "" : ", ") + std::to_string(counts[state]) + " " + word;
+    add_listed(text, std::to_string(counts[state]) + " " + word);
   return text;
 }
 

@@ -18,7 +18,6 @@ using tarry::perf::Options;
 void read_uri(const std::string& text, Options& options) {
   tarry::UriForm form = tarry::kBrokerForm;
   form.usual_host = options.host;
-  form.careless = true;
   const auto uri = tarry::Uri::parse(text, form);
   if (!uri) tarry::perf::die("--uri: " + uri.error());
   if (!uri->query.empty()) std::cerr << "tarrymqperf: the query of --uri is ignored\n";

@@ -17,10 +17,7 @@ class JsonSyntax final : private nlohmann::json_sax<nlohmann::json> {
   explicit JsonSyntax(std::string_view text) : text_(text) {
     if (text_.starts_with("\xef\xbb\xbf")) text_.remove_prefix(3);
     nlohmann::json_sax<nlohmann::json>* handler = this;
-    // json::sax_parse() does the same, but also compiles the readers of five binary formats.
-    using Input = decltype(nlohmann::detail::input_adapter(text_));
-    nlohmann::detail::parser<nlohmann::json, Input> parser(nlohmann::detail::input_adapter(text_));
-    parser.sax_parse(handler);
+    nlohmann::json::sax_parse(text_, handler);
   }
 
   /// For example "line 3, column 7: unexpected '}'; expected ']'". It is empty for valid JSON.

@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 

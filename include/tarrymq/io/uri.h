@@ -4,21 +4,21 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "tarrymq/io/socket_address.h"
 
 namespace tarry {
 
-/// The parts of scheme://login@server/path?query as they are written. They borrow the text.
-struct UriParts {
-  /// The login ends at its last @. If it is `careless`, it may have ? and # too.
-  static UriParts split(std::string_view text, bool careless = false);
+/// Returns nothing if a percent sign is not followed by two hexadecimal digits.
+std::optional<std::string> percent_decode(std::string_view text, bool plus_is_space);
+/// Encodes all but RFC 3986's unreserved characters and those in `kept`.
+std::string percent_encode(std::string_view text, const char* kept = "");
 
-  std::optional<std::string> scheme;  // in lower case
-  std::string_view server;
-  std::optional<std::string_view> login, path, query;
-};
+using QueryPairs = std::vector<std::pair<std::string, std::string>>;
+/// Appends the decoded names and values. Returns false if a percent sign is misplaced.
+bool parse_query(std::string_view text, QueryPairs& out);
 
 /// What one option, setting or key takes as a URI.
 struct UriForm {
@@ -26,9 +26,6 @@ struct UriForm {
   std::string_view example;
   uint16_t port = 0, tls_port = 0;
   std::string_view usual_scheme{}, usual_host{};  // If one is given, the text may leave it out.
-  /// It also takes a percent sign that encodes nothing, ? and # in a login, / and @ in a vhost, and
-  /// an IPv6 address without brackets before a port.
-  bool careless = false;
 };
 
 /// A broker as a command takes it. Without a host, it is on the command's machine.
@@ -52,7 +49,7 @@ struct LinkUri : Uri {
   /// `local` is amqp:// without a host, which stands for this broker.
   enum class Scheme : uint8_t { local, amqp, http };
 
-  /// Takes a broker or a URL. Links are stored, so an older release must take the same texts.
+  /// Takes a broker or a URL.
   static Result<LinkUri, std::string> parse(std::string_view text);
   static Result<LinkUri, std::string> parse(std::string_view text, const UriForm& form);
   /// Reports whether it certainly leads to this broker, which listens on `ports`.

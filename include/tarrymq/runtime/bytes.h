@@ -1,5 +1,6 @@
 #pragma once
 
+#include <boost/endian/conversion.hpp>
 #include <cstddef>
 #include <cstdint>
 #include <cstring>
@@ -21,25 +22,13 @@ inline std::string_view as_text(ByteSpan b) {
 
 template <class Integer>
 Integer load_be(const std::byte* p) {
-  Integer v;
-  std::memcpy(&v, p, sizeof v);
-  if constexpr (sizeof v == 2)
-    v = static_cast<Integer>(__builtin_bswap16(static_cast<uint16_t>(v)));
-  if constexpr (sizeof v == 4)
-    v = static_cast<Integer>(__builtin_bswap32(static_cast<uint32_t>(v)));
-  if constexpr (sizeof v == 8)
-    v = static_cast<Integer>(__builtin_bswap64(static_cast<uint64_t>(v)));
-  return v;
+  return boost::endian::endian_load<Integer, sizeof(Integer), boost::endian::order::big>(
+      reinterpret_cast<const unsigned char*>(p));
 }
 template <class Integer>
 void store_be(std::byte* p, Integer v) {
-  if constexpr (sizeof v == 2)
-    v = static_cast<Integer>(__builtin_bswap16(static_cast<uint16_t>(v)));
-  if constexpr (sizeof v == 4)
-    v = static_cast<Integer>(__builtin_bswap32(static_cast<uint32_t>(v)));
-  if constexpr (sizeof v == 8)
-    v = static_cast<Integer>(__builtin_bswap64(static_cast<uint64_t>(v)));
-  std::memcpy(p, &v, sizeof v);
+  boost::endian::endian_store<Integer, sizeof v, boost::endian::order::big>(
+      reinterpret_cast<unsigned char*>(p), v);
 }
 template <class Integer>
 Integer load_le(const std::byte* p) {

@@ -1,5 +1,7 @@
 #pragma once
 
+#include <fmt/core.h>
+
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -19,7 +21,6 @@ constexpr bool controls_display(uint32_t code) {
 /// above `bytes_max`, which must be at least 64, loses its middle: a message often ends in its
 /// cause.
 inline std::string printable(std::string_view text, size_t bytes_max = SIZE_MAX) {
-  constexpr std::string_view kHex = "0123456789abcdef";
   std::string out;
   for (std::string_view rest = text; !rest.empty();) {
     const Utf8Character next = first_character(rest);
@@ -28,7 +29,7 @@ inline std::string printable(std::string_view text, size_t bytes_max = SIZE_MAX)
     if (plain)
       out += rest.substr(0, next.size_bytes);
     else
-      out += {'\\', 'x', kHex[byte >> 4], kHex[byte & 15]};
+      out += fmt::format("\\x{:02x}", byte);
     rest.remove_prefix(plain ? next.size_bytes : 1);
   }
   if (out.size() <= bytes_max) return out;
@@ -42,7 +43,6 @@ inline std::string printable(std::string_view text, size_t bytes_max = SIZE_MAX)
 /// Returns a JSON document with the same value that is safe on a terminal. JSON itself escapes only
 /// the controls of ASCII.
 inline std::string printable_json(std::string_view json) {
-  constexpr std::string_view kHex = "0123456789abcdef";
   std::string out;
   while (!json.empty()) {
     const auto [code, size_bytes] = first_character(json);
@@ -51,8 +51,7 @@ inline std::string printable_json(std::string_view json) {
     else if (code < 0x20 || !controls_display(code))
       out += json.substr(0, size_bytes);
     else
-      out += {'\\',           'u', kHex[code >> 12], kHex[code >> 8 & 15], kHex[code >> 4 & 15],
-              kHex[code & 15]};
+      out += fmt::format("\\u{:04x}", code);
     json.remove_prefix(size_bytes == 0 ? 1 : size_bytes);
   }
   return out;

@@ -6,8 +6,8 @@
 #include <cstring>
 #include <string>
 
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/invariant.h"
+#include "tarrymq/runtime/text.h"
 
 // Random values that nobody can guess. Unlike std::random_device, the kernel's call never needs a
 // file descriptor and does not throw.

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "tarrymq/runtime/result.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 #include "tarrymq/runtime/utf8.h"
 
@@ -26,7 +27,7 @@ enum class SecretLines : uint8_t { one, one_or_two };
 inline Result<std::vector<std::string>, SecretFileError> read_secret_file(const std::string& path,
                                                                           SecretLines allowed) {
   constexpr size_t kFileBytesMax = 4096;
-  constexpr std::string_view kUtf8Mark = "\xef\xbb\xbf", kSpace = " \t\r\n\v\f";
+  constexpr std::string_view kUtf8Mark = "\xef\xbb\xbf";
   std::ifstream file(path, std::ios::binary);
   std::string text(kFileBytesMax + 1, '\0');
   file.read(text.data(), static_cast<std::streamsize>(text.size()));
@@ -38,11 +39,7 @@ inline Result<std::vector<std::string>, SecretFileError> read_secret_file(const 
   text = utf8_from_utf16(text).value_or(text);
   if (text.starts_with(kUtf8Mark)) text.erase(0, kUtf8Mark.size());
   std::vector<std::string> lines;
-  for (size_t begin = text.find_first_not_of(kSpace); begin != std::string::npos;) {
-    const size_t end = std::min(text.find('\n', begin), text.size());
-    lines.push_back(text.substr(begin, text.find_last_not_of(kSpace, end) + 1 - begin));
-    begin = text.find_first_not_of(kSpace, end);
-  }
+  for (const std::string_view line : items_of(text, "\n")) lines.emplace_back(line);
   if (lines.empty()) return SecretFileError{"the file is empty"};
   const auto is_unfit = [&lines](const std::string& line) {
     const auto is_control = [](unsigned char c) { return c < 0x20 || c == 0x7f; };

@@ -16,8 +16,8 @@ struct NamedZone {
   absl::TimeZone rules;
 };
 
-/// The built-in time zones, or those of a folder if its tzdata.zi has a later version. Any thread
-/// may use it. Only listed names reach Abseil, which would open any path and remember every name.
+/// The time zones that the file tzdata.zi in a folder lists. Any thread may use it. Only listed
+/// names reach Abseil, which would open any path and remember every name.
 class ZoneDatabase {
  public:
   explicit ZoneDatabase(const std::string& folder);
@@ -30,7 +30,7 @@ class ZoneDatabase {
  private:
   struct Listed {
     NamedZone zone;
-    std::string newer_file;
+    std::string file;
     bool loaded = false;
   };
 

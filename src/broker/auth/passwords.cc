@@ -8,9 +8,9 @@
 #include <memory>
 
 #include "tarrymq/broker/objects.h"
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -47,9 +47,8 @@ bool is_bcrypt(std::string_view hash) {
 }
 
 /// Returns the salt and the sum of a hash, or "" if it is not padded Base64.
-std::string bytes_of_hash(std::string hash) {
+std::string bytes_of_hash(const std::string& hash) {
   if (hash.size() % 4 != 0) return "";
-  std::erase_if(hash, [](unsigned char c) { return std::isspace(c) != 0; });
   return base64_decode(hash).value_or("");
 }
 

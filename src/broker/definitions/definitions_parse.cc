@@ -17,8 +17,7 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/links/definition.h"
 #include "tarrymq/queue/setting_table.h"
-#include "tarrymq/runtime/base64.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace tarry {

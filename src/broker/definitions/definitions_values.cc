@@ -6,6 +6,7 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -236,15 +237,8 @@ std::optional<std::vector<std::string>> words_from_json(const json& value) {
     return words;
   }
   if (!value.is_string()) return std::nullopt;
-  const std::string_view text = value.get_ref<const std::string&>();
-  for (size_t begin = 0; begin < text.size();) {
-    const size_t end = std::min(text.find(',', begin), text.size());
-    const std::string_view word = text.substr(begin, end - begin);
-    const size_t first = word.find_first_not_of(' ');
-    if (first != std::string_view::npos)
-      words.emplace_back(word.substr(first, word.find_last_not_of(' ') - first + 1));
-    begin = end + 1;
-  }
+  for (const std::string_view word : items_of(value.get_ref<const std::string&>(), ","))
+    words.emplace_back(word);
   return words;
 }
 

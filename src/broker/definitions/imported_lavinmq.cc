@@ -3,6 +3,7 @@
 #include <set>
 
 #include "broker/policy/queue_retry.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -18,7 +19,7 @@ bool is_unused_vhost(const Core& core, const std::string& name) {
 
 std::string first_in_words(const std::vector<std::string>& first, size_t count) {
   std::string text;
-  for (const std::string& one : first) text += (text.empty() ? "" : ", ") + one;
+  for (const std::string& one : first) add_listed(text, one);
   if (count == first.size()) return text;
   return text + " and " + std::to_string(count - first.size()) + " more";
 }

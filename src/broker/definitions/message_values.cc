@@ -8,9 +8,9 @@
 #include "tarrymq/broker/cron.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/schedules.h"
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {

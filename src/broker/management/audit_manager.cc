@@ -13,6 +13,7 @@
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -75,7 +76,7 @@ std::string audit_line(const json& entry) {
   for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "subject",
                             "address", "client", "via", "unfinished", "text", "old", "new"}) {
     if (entry.value(field, json()).is_null()) continue;
-    line += (line.empty() ? "" : " ") + (field + ('=' + audit_dump(entry[field])));
+    add_listed(line, (field + ('=' + audit_dump(entry[field]))), " ");
   }
   return printable_json(line);
 }

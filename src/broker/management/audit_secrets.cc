@@ -4,12 +4,13 @@
 
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
 
 bool names_a_secret(std::string name) {
-  for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  name = in_lower_case(name);
   const auto has = [&](const char* word) { return name.find(word) != std::string::npos; };
   static constexpr const char* kWords[] = {"pass", "pwd",     "secret", "token",
                                            "auth", "private", "cookie", "credential"};

@@ -1,5 +1,7 @@
 #include "broker/management/binding_finder.h"
 
+#include <absl/strings/ascii.h>
+#include <fmt/core.h>
 #include <openssl/evp.h>
 
 #include <algorithm>
@@ -9,7 +11,7 @@
 #include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -19,18 +21,16 @@ constexpr size_t kBindingsPerIndexedSlice = 16, kIndexedPairsMax = 4;
 /// Encodes a routing key for a path as RabbitMQ does. A space becomes "+", and "~" is encoded
 /// because it separates the key from the hash of the arguments.
 std::string encoded_routing_key(std::string_view key) {
-  constexpr std::string_view kHex = "0123456789ABCDEF";
   const bool dots = key == "." || key == "..";  // HTTP clients would remove them from a path
   std::string out;
   out.reserve(key.size());
   for (const char c : key) {
     const auto byte = static_cast<unsigned char>(c);
-    const bool plain = (c >= '0' && c <= '9') || (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') ||
-                       c == '-' || c == '_' || (c == '.' && !dots);
+    const bool plain = absl::ascii_isalnum(byte) || c == '-' || c == '_' || (c == '.' && !dots);
     if (plain || c == ' ')
       out.push_back(plain ? c : '+');
     else
-      out += {'%', kHex[byte >> 4], kHex[byte & 15]};
+      out += fmt::format("%{:02X}", byte);
   }
   return out;
 }

@@ -181,8 +181,8 @@ void set_flow_override(QueueEntry& entry, const FlowValues& changes, DefinitionB
 }
 
 /// The queue shares the exceptions, so they are copied. Only those that change are written.
-Result<void, PeerError> set_exceptions(QueueEntry& entry,
-                                       const GroupExceptions& changes, DefinitionBatch& batch) {
+Result<void, PeerError> set_exceptions(QueueEntry& entry, const GroupExceptions& changes,
+                                       DefinitionBatch& batch) {
   GroupExceptions all = entry.flow().exceptions ? *entry.flow().exceptions : GroupExceptions();
   const size_t before = all.size();
   for (const auto& [key, exception] : changes) {

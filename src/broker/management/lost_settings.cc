@@ -5,6 +5,7 @@
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -54,7 +55,7 @@ std::string lost_settings(const SettingNames& before, const SettingNames& after)
   std::string lost;
   for (const std::string& name : before) {
     if (after.contains(name) || (name == "breaker_by" && after.contains("group_by"))) continue;
-    lost.append(lost.empty() ? "" : ", ").append(name);
+    add_listed(lost, name);
   }
   return lost;
 }

@@ -77,8 +77,8 @@ void change_queue(Core& core, const Login* login, const std::string& vhost,
 /// These two edits do not ask whether what they set has an effect, because an export may hold an
 /// override or exceptions that have lost their rule. An empty exception removes that of its key.
 void set_flow_override(QueueEntry& entry, const FlowValues& changes, DefinitionBatch& batch);
-Result<void, PeerError> set_exceptions(QueueEntry& entry,
-                                       const GroupExceptions& changes, DefinitionBatch& batch);
+Result<void, PeerError> set_exceptions(QueueEntry& entry, const GroupExceptions& changes,
+                                       DefinitionBatch& batch);
 /// Replaces the override of a live queue (retry-spec 36), or removes it if `changes` has no value.
 /// The rest is as for change_queue().
 void change_retry_override(Core& core, const Login* login, const std::string& vhost,

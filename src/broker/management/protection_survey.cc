@@ -7,6 +7,7 @@
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -16,7 +17,7 @@ std::string keys_not_in(const FieldTable& actual, const FieldTable& wanted) {
   std::string keys;
   for (const auto& [key, value] : wanted.entries) {
     const FieldValue* found = actual.find(key);
-    if (!found || !found->equivalent(value)) keys += (keys.empty() ? "" : ", ") + key;
+    if (!found || !found->equivalent(value)) add_listed(keys, key);
   }
   return keys;
 }
@@ -102,7 +103,7 @@ class ProtectionTrial {
         beaten.insert(old->info.name);
       if (!winner || winner == rule_ || part.empty()) return;
       std::string& text = parts[winner->info.name];
-      text += (text.empty() ? "" : ", ") + part;
+      add_listed(text, part);
     };
     note(&ChosenRules::retries, "the retries");
     note(&ChosenRules::letters, "the dead-letter queue");

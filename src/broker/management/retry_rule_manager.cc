@@ -19,6 +19,7 @@
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -65,7 +66,7 @@ RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const RetryRule
     out.gives_flow |= merged.values.find(setting.first) != nullptr;
   for (const auto& [key, reason] : merged.skipped) {
     if (flow.find(key->name) && !own.changes.find(key->name) && !own.declared.find(key->name))
-      out.skipped += (out.skipped.empty() ? "" : "; ") + (key->name + (" " + reason));
+      add_listed(out.skipped, key->name + (" " + reason), "; ");
   }
   return out;
 }

@@ -36,17 +36,6 @@ std::string pcre2_message(int error) {
   return reinterpret_cast<const char*>(buffer.data());
 }
 
-/// It is 0 before PCRE2 10.45 and 1 from then on. The library that runs may be newer than the one
-/// that the broker was built with, so it has to be asked.
-size_t error_offset_past_hyphen() {
-  constexpr std::string_view kExample = R"([\w-.])";
-  int error = 0;
-  PCRE2_SIZE offset = 0;
-  pcre2_code_free(
-      pcre2_compile(code_units(kExample), kExample.size(), 0, &error, &offset, nullptr));
-  return offset - kExample.find('-');
-}
-
 struct MatchClock {
   uint64_t items = 0;
   std::chrono::nanoseconds began{};
@@ -111,10 +100,9 @@ Result<BacktrackingRegex, std::string> BacktrackingRegex::compile(std::string te
         pcre2_compile(code_units(text), text.size(), flags, &error, &offset, context.get());
     if (code != nullptr) return BacktrackingRegex(code);
     // RabbitMQ's PCRE also reads the hyphen in [\w-.] as a hyphen, whereas PCRE2 needs an escape.
-    static const size_t past_hyphen = error_offset_past_hyphen();
-    const size_t at = offset - past_hyphen;
-    const bool hyphen =
-        error == PCRE2_ERROR_CLASS_INVALID_RANGE && at < text.size() && text[at] == '-';
+    // The offset is that of the hyphen, or the one behind it.
+    const size_t at = text.rfind('-', offset);
+    const bool hyphen = error == PCRE2_ERROR_CLASS_INVALID_RANGE && offset - at <= 1;
     if (!hyphen || inserted == kEscapedHyphensMax)
       return pcre2_message(error) + " at offset " + std::to_string(offset - inserted);
     text.insert(at, 1, '\\');

@@ -4,6 +4,7 @@
 #include "broker/policy/queue_retry.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -134,7 +135,7 @@ class RetryWarnings {
       const FieldValue* own = declared.find(name);
       if ((decides_delay ? delay_source_ : info_.source_of(name)) == "declared" &&
           (!own || *own != of_rule))
-        beaten.append(beaten.empty() ? "" : ", ").append(name);
+        add_listed(beaten, name);
     }
     if (beaten.empty()) return;
     found_.push_back("The queue's arguments take precedence over these settings of " +

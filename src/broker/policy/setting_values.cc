@@ -5,7 +5,7 @@
 #include "tarrymq/queue/queue_settings.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace setting_values {
@@ -23,7 +23,7 @@ void with_member(const SettingKey& key, Use use) {
 
 KeySource key_source_of(std::string_view word) {
   using setting_table::kSources;
-  const std::string_view name = without_spaces(word.substr(word.find(':') + 1));
+  const std::string_view name = without_white_space(word.substr(word.find(':') + 1));
   if (word.starts_with("header:")) return {KeySource::Kind::header, std::string(name)};
   if (word.starts_with("json:")) return {KeySource::Kind::json, {}, parse_json_path(name)};
   return {static_cast<KeySource::Kind>(std::ranges::find(kSources, word) - kSources)};

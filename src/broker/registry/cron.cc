@@ -5,9 +5,8 @@
 #include <vector>
 
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/printable.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 #include "tarrymq/runtime/zone_database.h"
 
@@ -46,18 +45,11 @@ constexpr int64_t kLastSecond = absl::CivilSecond(10000) - kEpoch - 1;
 /// The rarest line, 29 February on a certain weekday, pauses for up to 40 years.
 constexpr int64_t kSearchSeconds = absl::CivilSecond(1970 + 41) - kEpoch;
 
-std::vector<std::string_view> pieces_of(std::string_view text, std::string_view separators) {
-  std::vector<std::string_view> pieces;
-  for (size_t at = 0; at <= text.size(); at += pieces.back().size() + 1)
-    pieces.push_back(text.substr(at, text.find_first_of(separators, at) - at));
-  return pieces;
-}
-
 std::optional<unsigned> cron_value(std::string_view text, const CronField& field) {
   if (const auto number = whole_number<unsigned>(text))
     return *number >= field.min && *number <= field.max ? number : std::nullopt;
   unsigned value = field.min;
-  for (const std::string_view word : pieces_of(field.words, " ")) {
+  for (const std::string_view word : split(field.words, " ")) {
     if (text.size() >= 3 && word.starts_with(text)) return value;
     ++value;
   }
@@ -91,7 +83,7 @@ Result<uint64_t, std::string> cron_bits(std::string_view item, size_t place) {
     return nth_weekday_bit(item);
   const CronField& field = kCronFields.at(place);
   const unsigned top = place == kWeekday ? 6 : field.max, values = top - field.min + 1;
-  const auto parts = pieces_of(item, "/"), ends = pieces_of(parts[0], "-");
+  const auto parts = split(item, "/"), ends = split(parts[0], "-");
   const bool all = parts[0] == "*";
   const auto first = all ? field.min : cron_value(ends.front(), field);
   auto last = all ? top : cron_value(ends.back(), field);
@@ -125,7 +117,7 @@ Result<std::vector<std::string_view>, std::string> cron_words(std::string& text)
     if (line == alias) line = meaning;
   if (line.starts_with('@'))
     return "cron with @ must be @hourly, @daily, @weekly, @monthly or @yearly, without a command";
-  auto words = pieces_of(line, " \t\r\n");
+  auto words = split(line, " \t\r\n");
   std::erase(words, "");
   if (words.size() == 5 || words.size() == 6) return words;
   return "cron must have 5 fields (minute, hour, day of the month, month, day of the week), or 6 "
@@ -135,7 +127,7 @@ Result<std::vector<std::string_view>, std::string> cron_words(std::string& text)
 }
 
 bool numbers_a_weekday(std::string_view list) {
-  return std::ranges::any_of(pieces_of(list, ","), [](std::string_view item) {
+  return std::ranges::any_of(split(list, ","), [](std::string_view item) {
     return item.find_first_of("1234567") < item.find_first_of("/#");
   });
 }
@@ -159,7 +151,7 @@ Result<Cron, std::string> Cron::parse(std::string_view line, std::string_view zo
   // From the right, because a year or a command at the end puts the other fields in wrong places.
   for (size_t place = words.size(); place-- > 0;) {
     if (words[place] == "?" && (place == kDay || place == kWeekday)) words[place] = "*";
-    for (const std::string_view item : pieces_of(words[place], ",")) {
+    for (const std::string_view item : split(words[place], ",")) {
       const auto bits = cron_bits(item, place);
       if (!bits)
         return std::string("cron's ") + kCronFields.at(place).name + " '" +

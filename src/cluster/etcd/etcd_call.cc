@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/text.h"
+
 namespace tarry::transport {
 
 EtcdCall::EtcdCall(EtcdMembers& members, EtcdQuestion question, Reader reader, Done done)
@@ -87,7 +89,7 @@ void EtcdCall::give_up(Attempts::iterator attempt, const std::string& why) {
   if (!std::all_of(attempts_.begin(), attempts_.end(), is_repeated)) return;
   std::string text;
   for (const std::string& failure : failures_) {
-    if (!failure.empty()) text += (text.empty() ? "" : "; ") + failure;
+    if (!failure.empty()) add_listed(text, failure, "; ");
   }
   finish(Coordinator::Failure{Coordinator::Failure::Kind::unknown, text});
 }

@@ -4,6 +4,7 @@
 #include <set>
 
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::transport {
 namespace {
@@ -71,7 +72,7 @@ EtcdHealth judge_etcd(const std::vector<EtcdListedMember>& listed,
   health.members = match_etcd_members(listed, std::move(findings));
 
   const auto say = [&health](const std::string& sentence) {
-    health.problem += (health.problem.empty() ? "" : " ") + sentence;
+    add_listed(health.problem, sentence, " ");
   };
   for (const std::string& alarm : alarms) {
     say((alarm == "NOSPACE" ? "etcd's database is full" : "etcd has raised the alarm " + alarm) +

@@ -5,7 +5,7 @@
 #include <nlohmann/json.hpp>
 
 #include "tarrymq/io/texts.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::transport {
 namespace {

@@ -5,6 +5,7 @@
 #include "http/api/common.h"
 #include "http/api/proven_answer.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -23,7 +24,7 @@ std::optional<Json> audited_value(const Audit& row, const Response& shown) {
   if (row.fields.empty()) return whole[part];
   Json value = Json::object();
   for (const auto& item : whole[part].items()) {
-    const bool is_listed = std::ranges::count(words_of(row.fields), item.key()) > 0;
+    const bool is_listed = std::ranges::count(items_of(row.fields, " "), item.key()) > 0;
     if (is_listed != row.fields.starts_with('-')) value[item.key()] = item.value();
   }
   return value;
@@ -130,7 +131,7 @@ void Auditor::Change::read(std::function<void(std::optional<Json>)> then) {
   auto get = std::make_shared<Request>();
   get->caller = request_->caller;
   size_t captures = 0;
-  for (const std::string_view segment : words_of(row_.shown_by.substr(1), '/'))
+  for (const std::string_view segment : items_of(row_.shown_by.substr(1), "/"))
     get->segments.emplace_back(segment.starts_with('{') ? request_->capture(captures++) : segment);
   auto match = auditor_.router_.match(Method::get, get->segments);
   if (match.route == nullptr) return then(std::nullopt);

@@ -9,6 +9,7 @@
 #include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/process_memory.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
 namespace tarry::http {
@@ -196,7 +197,7 @@ void BodyReader::refuse_unknown(std::span<const Field> fields, const char* what)
   for (const auto& item : body_.items()) {
     if (std::ranges::count(known, item.key(), &Field::name) > 0) continue;
     std::string names;
-    for (const Field& field : known) names.append(names.empty() ? "" : ", ").append(field.name);
+    for (const Field& field : known) add_listed(names, field.name);
     return fail(what + (" has an unknown key '" + item.key()) + "'; valid keys: " + names);
   }
 }

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/text.h"
+
 namespace tarry::http {
 namespace {
 
@@ -220,7 +222,7 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
   }
   query.sort = request.query_text("sort");
   const std::string columns = request.query_text("columns");
-  for (const std::string_view column : words_of(columns, ','))
+  for (const std::string_view column : items_of(columns, ","))
     if (!column.empty()) query.columns.emplace_back(column);
   query.sort_reverse = request.query_flag("sort_reverse");
   return query;

@@ -1,5 +1,7 @@
 #include "http/api/name_filter.h"
 
+#include <absl/strings/ascii.h>
+
 #include <algorithm>
 
 namespace tarry::http {
@@ -16,9 +18,9 @@ Result<NameFilter, std::string> NameFilter::parse(const std::string& text, bool 
 
 bool NameFilter::matches(std::string_view name) {
   if (scan_) return scan_->matches(name);
-  const auto lower = [](char c) { return c >= 'A' && c <= 'Z' ? static_cast<char>(c + 32) : c; };
-  return std::search(name.begin(), name.end(), text_.begin(), text_.end(),
-                     [&](char a, char b) { return lower(a) == lower(b); }) != name.end();
+  return std::search(name.begin(), name.end(), text_.begin(), text_.end(), [](char a, char b) {
+           return absl::ascii_tolower(a) == absl::ascii_tolower(b);
+         }) != name.end();
 }
 
 std::optional<std::string> NameFilter::failure() const {

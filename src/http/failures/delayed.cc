@@ -7,7 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {

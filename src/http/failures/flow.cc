@@ -5,8 +5,8 @@
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/queue/setting_table.h"
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {

@@ -1,6 +1,7 @@
 #include "http/failures/lost_settings.h"
 
 #include "http/api/common.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 
@@ -15,7 +16,7 @@ Json losses_json(const SettingLosses& losses) {
 Response with_losses(Response response, const SettingLosses& losses) {
   SettingNames all;
   for (const auto& [settings, queues] : losses) {
-    for (const std::string_view name : words_of(settings))
+    for (const std::string_view name : items_of(settings, " "))
       all.emplace(name.substr(0, name.find(',')));
   }
   if (!all.empty()) response.headers.emplace_back("Tarry-Settings-Lost", lost_settings(all, {}));

@@ -8,6 +8,7 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -89,7 +90,7 @@ Response get_rule(Context& context, const Request& request) {
 }
 
 void read_settings_of_rule(BodyReader& reader, RetryRuleInfo& rule) {
-  auto others = words_of(kRuleFigures.substr(2));
+  auto others = items_of(kRuleFigures.substr(2), " ");
   others.insert(others.end(), {"pattern", "priority", "apply-to", "except", "protects", "dry_run"});
   for (const auto& item : reader.body().items()) {
     const std::string& key = item.key();

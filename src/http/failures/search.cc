@@ -7,7 +7,7 @@
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {

@@ -1,7 +1,7 @@
 #include "http/json/message_json.h"
 
 #include "tarrymq/amqp/properties.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {

@@ -1,10 +1,9 @@
-#include "http/metrics/metrics.h"
-
 #include <array>
 #include <string>
 
 #include "http/api/common.h"
 #include "http/metrics/cluster_metrics.h"
+#include "http/metrics/metrics.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/management/users.h"

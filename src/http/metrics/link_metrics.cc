@@ -1,7 +1,6 @@
-#include "http/metrics/metrics.h"
-
 #include <array>
 
+#include "http/metrics/metrics.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/links.h"
 #include "tarrymq/monitor/link_view.h"

@@ -1,5 +1,7 @@
 #include "http/metrics/metrics_series.h"
 
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <array>
 #include <charconv>
@@ -35,14 +37,11 @@ std::string family_header(const MetricSeries& series) {
 /// Prometheus refuses a whole scrape for one value that is not UTF-8. Such a value therefore shows
 /// its bytes above 127 as \xNN, which also keeps different values apart.
 void append_label_value(std::string_view value, std::string& text) {
-  constexpr std::string_view kHexDigits = "0123456789abcdef";
   const bool valid = is_utf8(value);
   for (const char c : value) {
     const auto byte = static_cast<unsigned char>(c);
     if (!valid && byte >= 0x80) {
-      text.append(R"(\\x)");
-      text += kHexDigits[byte >> 4];
-      text += kHexDigits[byte & 0xf];
+      text += fmt::format(R"(\\x{:02x})", byte);
       continue;
     }
     if (c == '\\' || c == '"' || c == '\n') text += '\\';

@@ -5,7 +5,7 @@
 #include "http/api/common.h"
 #include "http/node/cluster.h"
 #include "tarrymq/broker/management/node.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -74,7 +74,7 @@ Json response_of(const Route& route, std::string_view status) {
   Json out{{"description", kTexts.at(status)}};
   const char* usual = status == "201" ? "" : "application/json";
   for (const std::string_view type :
-       words_of(*route.media_types != 0 ? route.media_types : usual)) {
+       items_of(*route.media_types != 0 ? route.media_types : usual, " ")) {
     if (status == "204") break;
     out["content"][type]["schema"] =
         field_schema({"", type == "application/json" ? Field::any : Field::text});
@@ -111,7 +111,7 @@ Json operation_json(const Route& route) {
     out["requestBody"]["content"][is_form ? "multipart/form-data" : "application/json"]["schema"] =
         std::move(schema);
   }
-  for (const std::string_view status : words_of(route.statuses))
+  for (const std::string_view status : items_of(route.statuses, " "))
     out["responses"][status] = response_of(route, status);
   out["responses"]["default"]["$ref"] = "#/components/responses/Error";
   if (route.access == Access::anyone) out["security"] = Json::array();

@@ -11,9 +11,8 @@
 #include "tarrymq/io/uri.h"
 #include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/random.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -41,10 +40,8 @@ struct Site : PagesAddress {
 
   std::string cookie(const Request& request, const std::string& kind) const {
     const std::string name = prefix(kind);
-    for (std::string_view rest = request.cookies; !rest.empty();) {
-      const std::string_view part = rest.substr(0, rest.find(';')), one = without_spaces(part);
+    for (const std::string_view one : items_of(request.cookies, ";")) {
       if (one.starts_with(name)) return std::string(one.substr(name.size()));
-      rest.remove_prefix(std::min(part.size() + 1, rest.size()));
     }
     return {};
   }

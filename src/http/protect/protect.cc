@@ -10,7 +10,7 @@
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/queue/setting_table.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace protect {
@@ -33,8 +33,8 @@ const Framework* read_framework(BodyReader& reader) {
   std::string word = in_lower_case(given), known;
   std::erase_if(word, [](char c) { return c < 'a' || c > 'z'; });
   for (const Framework& one : kFrameworks) {
-    if (one.name == word || std::ranges::count(words_of(one.spellings), word) > 0) return &one;
-    known.append(known.empty() ? "" : ", ").append(one.name);
+    if (one.name == word || std::ranges::count(items_of(one.spellings, " "), word) > 0) return &one;
+    add_listed(known, one.name);
   }
   reader.fail("framework: got '" + given + "', expected one of " + known);
   return nullptr;
@@ -162,7 +162,8 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   }
   out["warnings"] = warnings;
   const std::string lines = with_limit(framework ? framework->lines : "", plan.rule);
-  out["configuration"] = words_of(lines, '\n');
+  out["configuration"] = Json::array();
+  if (!lines.empty()) out["configuration"] = split(without_white_space(lines), "\n");
   out["configuration_note"] = with_limit(framework ? framework->note : "", plan.rule);
   for (const Framework& one : kFrameworks) out["frameworks"].push_back(one.name);
   return out;

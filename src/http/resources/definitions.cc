@@ -1,5 +1,6 @@
 // Definitions: export and import.
 #include "tarrymq/broker/management/definitions.h"
+
 #include "http/api/common.h"
 
 namespace tarry::http {

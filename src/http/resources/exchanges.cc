@@ -1,5 +1,6 @@
 // Exchanges.
 #include "tarrymq/broker/management/exchanges.h"
+
 #include "http/api/common.h"
 
 namespace tarry::http {

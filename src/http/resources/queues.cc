@@ -1,5 +1,6 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include "tarrymq/broker/management/queues.h"
+
 #include "http/api/common.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"

@@ -1,5 +1,6 @@
 // Virtual hosts.
 #include "tarrymq/broker/management/vhosts.h"
+
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"

@@ -7,10 +7,9 @@
 #include <algorithm>
 #include <array>
 #include <fstream>
-#include <sstream>
 
 #include "tarrymq/io/networks.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -63,10 +62,9 @@ void LocalNames::add_names_of_hosts_file() {
   constexpr size_t kNamesMax = 1'000;  // An ad blocker's list has a hundred thousand.
   std::ifstream file("/etc/hosts");
   for (std::string line; std::getline(file, line);) {
-    std::istringstream words(line.substr(0, line.find('#')));
-    std::string word;
-    if (!(words >> word) || !contains(word)) continue;
-    while (words >> word) {
+    const auto words = items_of(std::string_view(line).substr(0, line.find('#')), kWhiteSpace);
+    if (words.empty() || !contains(words[0])) continue;
+    for (const std::string_view word : std::span(words).subspan(1)) {
       if (names_.size() >= kNamesMax) return;
       names_.insert(bare_host(word));
     }

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "tarrymq/runtime/text.h"
+
 namespace tarry::http {
 namespace {
 
@@ -23,7 +25,7 @@ std::optional<size_t> vhost_capture_of(std::string_view pattern) {
 void set_pattern(Route& route, std::string_view pattern) {
   route.text = pattern.substr(0, pattern.find('?'));
   route.pattern.clear();
-  for (const std::string_view segment : words_of(std::string_view(route.text).substr(1), '/'))
+  for (const std::string_view segment : items_of(std::string_view(route.text).substr(1), "/"))
     route.pattern.emplace_back(segment.starts_with('{') ? "{}" : segment);
   route.vhost_capture = vhost_capture_of(route.text);
   route.query_capture = pattern.substr(std::min(route.text.size() + 1, pattern.size()));
@@ -48,7 +50,8 @@ std::vector<Field> single_fields(std::span<const Field> fields) {
   for (const Field& field : fields) {
     if (field.name.empty())
       std::ranges::copy(single_fields(field.parts()), std::back_inserter(all));
-    for (const std::string_view name : words_of(field.name)) all.emplace_back(field).name = name;
+    for (const std::string_view name : items_of(field.name, " "))
+      all.emplace_back(field).name = name;
   }
   return all;
 }

@@ -5,12 +5,9 @@
 #include <string_view>
 #include <vector>
 
-#include "tarrymq/io/percent.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::http {
-
-/// Splits a text at each separator. It keeps empty words, except one at the end.
-std::vector<std::string_view> words_of(std::string_view text, char separator = ' ');
 
 /// A request target taken apart. The path is split at its slashes first and then decoded, so a
 /// segment may hold any character, slashes included ("%2F" is the vhost "/"), and ".." is a name

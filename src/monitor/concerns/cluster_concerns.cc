@@ -6,6 +6,7 @@
 #include "tarrymq/monitor/monitor.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/shell_word.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::monitor {
 namespace {
@@ -58,8 +59,10 @@ void find_clock_trouble(const ClusterStatus& status, const TakeConcern& add) {
     const int64_t ahead_ms = member.clock_ahead_ms.value_or(0);
     if (std::abs(ahead_ms) < kClocksApartMs) continue;
     const auto seconds = static_cast<uint64_t>(std::abs(ahead_ms) + 500) / 1000;
-    apart += (apart.empty() ? "" : ", and ") + member.name + " is " +
-             rough_duration_text(seconds * 1000) + (ahead_ms > 0 ? " ahead" : " behind");
+    add_listed(apart,
+               member.name + " is " + rough_duration_text(seconds * 1000) +
+                   (ahead_ms > 0 ? " ahead" : " behind"),
+               ", and ");
   }
   if (apart.empty()) return;
   add(cluster_concern(status, "clocks", true,

@@ -6,6 +6,7 @@
 #include "queue/core/json_field.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
@@ -134,7 +135,7 @@ std::optional<Fault> read_fault(const FaultHolder& home, ByteSpan route,
     const std::string_view message = utf8_prefix(text("x-exception-message"), UINT8_MAX);
     if (fault.error.find("Caused by: ") == std::string::npos &&
         fault.error.find(message) == std::string::npos)
-      fault.error.append(fault.error.empty() ? "" : "\nCaused by: ").append(message);
+      add_listed(fault.error, message, "\nCaused by: ");
   }
   if (fault.origin.size() > UINT8_MAX) fault.origin.clear();
   return fault;

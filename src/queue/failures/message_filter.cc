@@ -1,13 +1,14 @@
 #include "tarrymq/queue/message_filter.h"
 
+#include <absl/strings/ascii.h>
+
 #include <algorithm>
 #include <array>
 
 #include "tarrymq/queue/flow.h"
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/lower_case.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -106,7 +107,7 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
   if (const auto* key = std::ranges::find(kTextKeys, name, &TextKey::name);
       key != kTextKeys.end()) {
     if (value.empty() && !key->may_be_empty) return "must not be empty";
-    if ((name == "error" || name == "body" || name == "text") && without_spaces(value).empty())
+    if ((name == "error" || name == "body" || name == "text") && without_white_space(value).empty())
       return "must have more than spaces";
     if (name == "group" && value.size() > kGroupKeyBytesMax) return "must have 1 to 255 bytes";
     return std::exchange(filter.*key->field, value) ? "may be given only once" : "";
@@ -121,8 +122,8 @@ std::string set_term(MessageFilter& filter, const std::string& name, const std::
   }
   if (name == "cause") {
     const std::string lower = in_lower_case(value);
-    const bool is_id = lower.size() == cause_id("").size() &&
-                       lower.find_first_not_of("0123456789abcdef") == std::string::npos;
+    const bool is_id =
+        lower.size() == cause_id("").size() && std::ranges::all_of(lower, absl::ascii_isxdigit);
     filter.cause_ids.push_back(is_id ? lower : cause_id(value));
     return value.empty() ? "must not be empty" : "";
   }

@@ -1,9 +1,11 @@
 // The text forms of the ids of messages, of a place in a list, and of a redrive's plan.
+#include <fmt/core.h>
+
 #include <algorithm>
 #include <charconv>
 
 #include "tarrymq/queue/failures.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
@@ -19,22 +21,10 @@ bool take_hex(std::string_view& text, char end, Number& out) {
   return true;
 }
 
-void append_hex(std::string& to, uint64_t number, char end) {
-  char digits[16];
-  const auto [rest, error] = std::to_chars(digits, digits + sizeof digits, number, 16);
-  to.append(digits, rest);
-  if (end != '\0') to.push_back(end);
-}
-
 }  // namespace
 
 std::string WaitingId::text() const {
-  std::string out;
-  append_hex(out, due_ms, '-');
-  append_hex(out, lane, '-');
-  append_hex(out, segment, '-');
-  append_hex(out, ordinal, '\0');
-  return out;
+  return fmt::format("{:x}-{:x}-{:x}-{:x}", due_ms, lane, segment, ordinal);
 }
 
 std::optional<WaitingId> WaitingId::parse(const std::string& text) {
@@ -56,10 +46,7 @@ std::optional<MessageId> MessageId::parse(std::string_view text) {
 }
 
 std::string MessageKey::text() const {
-  std::string out;
-  append_hex(out, static_cast<uint64_t>(state), '.');
-  append_hex(out, time_ms, '.');
-  return out + id.text();
+  return fmt::format("{:x}.{:x}.{}", static_cast<unsigned>(state), time_ms, id.text());
 }
 
 std::optional<MessageKey> MessageKey::parse(std::string_view text) {
@@ -72,13 +59,10 @@ std::optional<MessageKey> MessageKey::parse(std::string_view text) {
 }
 
 std::string RedrivePlan::text() const {
-  std::string out = has_faults ? "0" : "";
-  append_hex(out, matched, ';');
+  std::string out = fmt::format("{}{:x};", has_faults ? "0" : "", matched);
   for (const End& end : ends) {
     const auto append = [&](const Position& position) {
-      append_hex(out, end.lane, '-');
-      append_hex(out, position.segment, '-');
-      append_hex(out, position.ordinal, ';');
+      out += fmt::format("{:x}-{:x}-{:x};", end.lane, position.segment, position.ordinal);
     };
     append(end.last);
     std::ranges::for_each(end.gaps, append);

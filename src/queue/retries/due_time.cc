@@ -8,7 +8,7 @@
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/calendar_text.h"
 #include "tarrymq/runtime/printable.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/time_of_day.h"
 
 namespace tarry {

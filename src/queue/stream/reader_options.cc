@@ -5,7 +5,7 @@
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/queue/stream.h"
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -20,7 +20,7 @@ template <class Visit>
 bool any_item(std::string_view list, Visit visit) {
   for (size_t at = 0; at <= list.size();) {
     const size_t end = std::min(list.find(',', at), list.size());
-    if (visit(without_spaces(list.substr(at, end - at)))) return true;
+    if (visit(without_white_space(list.substr(at, end - at)))) return true;
     at = end + 1;
   }
   return false;

@@ -5,8 +5,8 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
-#include "tarrymq/runtime/base64.h"
 #include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 

@@ -1,5 +1,3 @@
-#include "tarrymq/broker/cron.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -10,6 +8,7 @@
 #include <set>
 
 #include "runtime/built_in_zones.h"
+#include "tarrymq/broker/cron.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/zone_database.h"
 

@@ -9,7 +9,7 @@
 #include "http/server/places.h"
 #include "http/server/transport.h"
 #include "http/server/worker_pool.h"
-#include "tarrymq/runtime/base64.h"
+#include "tarrymq/runtime/text.h"
 #include "test_client.h"
 
 namespace tarry::http {

@@ -1,11 +1,9 @@
-#include "tarrymq/io/uri.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <random>
 
-#include "tarrymq/io/percent.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry {
 namespace {

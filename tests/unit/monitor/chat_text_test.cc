@@ -1,8 +1,8 @@
-#include "monitor/timeline/chat_text.h"
-
 #include <gtest/gtest.h>
 
 #include <regex>
+
+#include "monitor/timeline/chat_text.h"
 
 namespace tarry::monitor {
 namespace {

@@ -1,7 +1,6 @@
-#include "tarrymq/monitor/history.h"
-
 #include <gtest/gtest.h>
 
+#include "tarrymq/monitor/history.h"
 #include "tarrymq/runtime/process_memory.h"
 
 namespace tarry::monitor {

@@ -1,9 +1,9 @@
-#include "tarrymq/monitor/incident_book.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <random>
+
+#include "tarrymq/monitor/incident_book.h"
 
 namespace tarry::monitor {
 namespace {

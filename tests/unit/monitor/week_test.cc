@@ -1,10 +1,9 @@
-#include "tarrymq/monitor/week.h"
-
 #include <gtest/gtest.h>
 
 #include <random>
 
 #include "tarrymq/monitor/history.h"
+#include "tarrymq/monitor/week.h"
 
 namespace tarry::monitor {
 namespace {

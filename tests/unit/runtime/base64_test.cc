@@ -1,6 +1,6 @@
-#include "tarrymq/runtime/base64.h"
-
 #include <gtest/gtest.h>
+
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {

@@ -10,6 +10,8 @@
 #include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -125,7 +127,7 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
   for (; shown < items.size() && lines.size() + 1 < height / 2; ++shown) {
     const Json& item = items[shown];
     std::string place = text_at(item, "queue");
-    if (names_vhost(item)) place += (place.empty() ? "" : " in ") + text_at(item, "vhost");
+    if (names_vhost(item)) tarry::add_listed(place, text_at(item, "vhost"), " in ");
     if (item.contains("cluster"))
       place.insert(0, text_at(item, "cluster") + (place.empty() ? "" : ": "));
     std::string text = (item.at("level") == "action" ? "! " : "- ") + place +

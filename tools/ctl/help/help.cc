@@ -4,7 +4,7 @@
 
 #include "ctl/command.h"
 #include "ctl/help/tasks.h"
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 
@@ -63,8 +63,7 @@ bool mentions(const CLI::App& command, const std::string& stem, bool with_option
 
 void print_help(CLI::App& app, const std::vector<std::string>& words) {
   std::string word;
-  for (const std::string& one : words)
-    word += (word.empty() ? "" : " ") + tarry::in_lower_case(one);
+  for (const std::string& one : words) tarry::add_listed(word, tarry::in_lower_case(one), " ");
   if (word.empty() || word == "all" || word == "options") {
     std::cout << app.get_formatter()->make_help(&app, app.get_name(), CLI::AppFormatMode::Normal);
     return;

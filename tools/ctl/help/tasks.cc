@@ -3,7 +3,7 @@
 
 #include <cctype>
 
-#include "tarrymq/runtime/lower_case.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "ctl/display_text.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -65,7 +66,7 @@ std::string change_text(const std::string& key, const Json& from, const Json& to
 std::string losses(const Json& before, const Json& after) {
   std::string all;
   const auto add = [&all](const std::string& key, const Json& from, const Json& to) {
-    all += (all.empty() ? "" : ", ") + change_text(key, from, to);
+    tarry::add_listed(all, change_text(key, from, to));
   };
   const auto add_if = [&](bool loses, const char* field) {
     if (loses && at_path(before, field) != at_path(after, field))
@@ -134,7 +135,7 @@ std::string new_sources(const Json& queue) {
                                     {"retry_rule", "retry rule"}}) {
     const std::string name = text_at(queue.at("after"), field);
     if (!name.empty() && name != text_at(queue.at("before"), field))
-      all += (all.empty() ? "" : " and ") + (kind + (" '" + name + "'"));
+      tarry::add_listed(all, kind + (" '" + name + "'"), " and ");
   }
   return all.empty() ? "definitions" : all;
 }

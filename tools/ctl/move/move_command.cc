@@ -5,24 +5,19 @@
 #include "ctl/terminal.h"
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/spaces.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
 
 /// Splits the old broker's URI into its address, its vhost and the defaults for its HTTP API.
 OldAddress read_old_uri(std::string_view text, VhostFilter& vhosts, Target& api) {
-  text = tarry::without_white_space(text);
-  const tarry::UriParts parts = tarry::UriParts::split(text);
-  const auto end = static_cast<size_t>(parts.server.data() - text.data()) + parts.server.size();
   const auto uri = tarry::Uri::parse(text, tarry::kBrokerForm);
-  if (text.find('@', end) != text.npos || (parts.server.empty() && !parts.login)) {
-    throw Failure{kExitUsage,
-                  "the old broker must have the form amqp://user:password@host:5672, with "
-                  "characters such as / and ? in the password percent-encoded"};
-  }
   if (!uri) throw Failure{kExitUsage, "the old broker's URI: " + uri.error()};
-  OldAddress old{std::string(text.substr(0, end)), uri->query};
+  const size_t server = uri->shown.find("//") + 2;
+  OldAddress old{uri->shown.substr(0, uri->shown.find('/', server)), uri->query};
+  if (old.server.size() == server && !uri->user)
+    throw Failure{kExitUsage, "the old broker must have the form amqp://user:password@host:5672"};
   if (uri->tls) {
     api.scheme = "https";
     api.port = 15671;
@@ -30,10 +25,8 @@ OldAddress read_old_uri(std::string_view text, VhostFilter& vhosts, Target& api)
   api.host = uri->where.host;
   api.user = uri->user.value_or(api.user);
   api.password = uri->password.value_or(api.password);
-  if (uri->user && !uri->password) {
-    api.password = password_or_stdin("");
-    old.server.insert(old.server.rfind('@'), ":" + encode(api.password));
-  }
+  if (uri->user && !uri->password) api.password = password_or_stdin("");
+  if (uri->user) old.server.insert(server, encode(api.user) + ":" + encode(api.password) + "@");
   if (!uri->vhost) return old;
   if (!vhosts.admits(*uri->vhost))
     throw Failure{kExitUsage, "the old broker's URI names another vhost than --vhost"};
@@ -62,7 +55,7 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
                   "outlive the token; log in as a local administrator, whom add_user can create "
                   "and auth_backends must allow"};
   }
-  if (tarry::UriParts::split(options.management).scheme == "http") api.port = Target().port;
+  if (tarry::in_lower_case(options.management).starts_with("http://")) api.port = Target().port;
   if (!options.management.empty()) api.read_uri(options.management);
   run_move(session, options, old, vhosts, api);
 }

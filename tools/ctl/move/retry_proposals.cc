@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "tarrymq/runtime/duration.h"
-#include "tarrymq/runtime/lower_case.h"
 #include "tarrymq/runtime/shell_word.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -119,7 +119,7 @@ std::vector<std::string> RetryProposals::commands() const {
     const auto& [vhost, name] = place;
     std::string steps;
     for (const uint64_t ms : steps_ms)
-      steps += (steps.empty() ? "" : ",") + tarry::stored_duration_text(ms);
+      tarry::add_listed(steps, tarry::stored_duration_text(ms), ",");
     std::string command = "tarrymqctl retry_rule_set " + shell_word("retry." + name) + " " +
                           shell_word("^" + literal_pattern(name) + "$");
     command += steps_ms.size() > 1 ? " --delays " + steps : " --min " + steps + " --multiplier 1";
