@@ -61,6 +61,8 @@ tarry_compile(tarry_queue_audit)
 target_link_libraries(queue_test PRIVATE tarry_queue_audit)
 target_sources(session_test PRIVATE unit/session/fake_queues.cc)
 target_sources(net_test PRIVATE unit/session/fake_queues.cc)
+file(GLOB monitor_tests CONFIGURE_DEPENDS unit/monitor/*_test.cc)
+target_sources(http_test PRIVATE ${monitor_tests})
 target_link_libraries(http_test PRIVATE tarry_settings)
 # A file system that crashes where a test wants it to.
 add_library(tarry_faults STATIC support/faulty_file_system.cc support/rocks_files.cc)

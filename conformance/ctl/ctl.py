@@ -85,7 +85,7 @@ def misspellings_name_the_nearest(world):
 
 def queues(world):
     world.run("declare_queue", "work", "--arguments", '{"x-delayed-retry-min": 100000, "x-delivery-limit": 3}')
-    world.run("create_queue", "other", "--type", "quorum", "--transient", status=REFUSED)
+    world.run("declare_queue", "other", "--type", "quorum", "--transient", status=REFUSED)
     world.run("declare_queue", "other", "--type", "quorum")
     world.run("publish", "work", "hello", "--properties", '{"headers": {"k": 1}}')
     world.run("publish", "work", "-", stdin="from stdin")
@@ -298,7 +298,7 @@ def usage_and_errors(world):
     _, err = world.run("-p", "nowhere", "list_queues", status=NOT_FOUND)
     check("no vhost 'nowhere'" in err, err)
     out, _ = world.run("delayed_drop", "--help")
-    check("delivery_count_min" in out and "For example" in out, out)
+    check("attempt_min" in out and "For example" in out, out)
     first = world.run("--help")[0]
     check(len(first.splitlines()) <= 23 and max(map(len, first.splitlines())) <= 80, "--help does not fit a screen")
     check(world.run(status=USAGE)[1] == first, "without a command, the first help is not shown")

@@ -127,7 +127,7 @@ def hand_over_reports_any_other_outcome(rig: Rig) -> None:
         check("already leads" in rig.json(*played.options, "cluster", "hand-over", "a")["message"], "no message")
         check(not played.commands, played.commands)
     with playing(status(), (404, {"reason": "there is no node x"})) as played:
-        check("no node x" in rig.run(*played.options, "cluster", "hand_over", "x", status=NOT_FOUND)[1], "no reason")
+        check("no node x" in rig.run(*played.options, "cluster", "hand-over", "x", status=NOT_FOUND)[1], "no reason")
     for words, winner in (("c", "b"), ("", "a")):
         with playing(status(), DONE, status(winner, 2)) as played:
             err = rig.run(*played.options, "cluster", "hand-over", *words.split(), status=REFUSED)[1]

@@ -21,7 +21,7 @@ pytestmark = pytest.mark.clients
 HOUR_MS = 3_600_000
 TRACE = 'Traceback (most recent call last):\n  File "worker.py", line 4, in charge\nKeyError: \'CHF\''
 ODD = "=1+1 \x1b[2J\u009b31m\u202egnp"
-ACTIONS = (["retry_messages"], ["postpone_messages", "--delay", "1h"], ["dead_letter_messages"], ["drop_messages"])
+ACTIONS = (["retry_messages"], ["postpone_messages", "--for", "1h"], ["dead_letter_messages"], ["drop_messages"])
 
 
 class Shop(Rig):
@@ -96,7 +96,7 @@ def lists_and_exports_reach_every_message(shop: Shop) -> None:
                  {"messages": [{"payload": "m", "delay_ms": HOUR_MS, "last_error": "many"}] * 550})
     ids = [line.split()[0] for line in shop.run("list_messages", "--error", "many")[0].splitlines()]
     check(ids[0] == "id" and len(ids) == len(set(ids)) == 1101, f"{len(ids)} lines")
-    check(len(shop.json("list_messages", "--limit", "501")) == 501, "the limit")
+    check(len(shop.json("list_messages", "--count", "501")) == 501, "the limit")
     with Terminal(shop, "list_messages") as terminal:
         contains(terminal.finish(), "these are 50 of 1104 matches")
     lines = shop.run("export_messages", "--error", "many")[0].splitlines()
@@ -163,7 +163,7 @@ def actions_take_ids_a_filter_or_all(shop: Shop) -> None:
         check(out.startswith("3 ") and "nothing was changed" in out, out)
     shop.expect(waiting=3, dead=1)
     due = shop.one("order-1")["due_at"]
-    shop.run("postpone_messages", "--message-id", "order-1", "--delay", "1d")
+    shop.run("postpone_messages", "--message-id", "order-1", "--for", "1d")
     check(shop.one("order-1")["due_at"] > due + HOUR_MS, "the message was not postponed")
     shop.run("dead_letter_messages", shop.one("order-3")["id"])
     shop.expect(waiting=2, dead=2)

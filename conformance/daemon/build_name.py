@@ -39,7 +39,7 @@ def test_the_version_has_kept_up_with_the_formats_and_the_upgrade_steps():
 
     minor = int(name_of(PROGRAM)[0].split(".")[1])
     assert minor >= highest(r"^\| (\d+) \|", "internals/storage-versions.md")
-    assert minor == highest(r"^### Version 0\.(\d+)\n\n- ", "upgrading.md")
+    assert minor == highest(r"^\| 0\.(\d+) \|", "upgrading.md")
 
 
 def test_the_commit_is_that_of_the_sources(tmp_path):

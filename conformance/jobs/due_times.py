@@ -298,11 +298,11 @@ def test_j8_limits(rig: Rig) -> None:
     rig.publish("q", "expires", in_ms(HOUR_MS), "k", expiration="50")
     rig.publish("q", "behind", key="k")
     rig.channel.basic_ack(rig.take("q", "behind"))
-    for purged in ("q", "q/groups/k", "amq.retry-q"):
+    for purged in ("q/contents", "q/group/contents?key=k", "amq.retry-q/contents"):
         rig.publish("q", "later", in_ms(HOUR_MS), "k")
         rig.publish("q", "behind", key="k")
         assert rig.channel.basic_get("q")[0] is None
-        rig.api(f"queues/%2F/{purged}/contents", method="DELETE")
+        rig.api(f"queues/%2F/{purged}", method="DELETE")
         rig.expect("q", messages_delayed=0, messages_planned=0)
 
 

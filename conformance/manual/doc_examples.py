@@ -97,7 +97,7 @@ def the_five_situations(s: Session) -> None:
     for queue in ("events", "payments", "images", "calls"):
         s.expect(queue, messages=0, messages_delayed=0)
     check("large" in s.shell(example("flow-groups")), "the listing lacks the large tenant")
-    group = s.api("queues/%2F/exports/groups/large")
+    group = s.api("queues/%2F/exports/group?key=large")
     check((group["ready"], group["exception"]["limit"]) == (0, 2), f"the group is {group}")
     check("The bank is being upgraded" in s.shell(example("flow-pause")), "the note is not shown")
     check(not s.api("queues/%2F/payments/flow")["paused"], "the queue is still paused")

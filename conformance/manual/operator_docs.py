@@ -171,7 +171,7 @@ def settings_and_fields_exist(site: Site) -> None:
     site.shell("tarrymqctl retry_set orders --limit 3; tarrymqctl redrive failed-messages --reason none --wait")
     site.broker.api("queues/%2F/grouped", {}, "PUT")
     site.broker.api("queues/%2F/grouped/flow", {"group_by": "routing-key"}, "PUT")
-    site.broker.api("queues/%2F/grouped/groups/a", {"limit": 1}, "PUT")
+    site.broker.api("queues/%2F/grouped/group?key=a", {"limit": 1}, "PUT")
     output = site.shell("tarrymq --print-config; tarrymqctl help; tarrymqctl list_channels --help")
     output += site.shell(f"cat '{ROOT}'/docker/{{entrypoint,healthcheck,rabbitmqadmin}}")
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")

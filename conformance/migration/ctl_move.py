@@ -48,13 +48,10 @@ def v3_it_copies_and_drains_and_leaves_no_trace(s: Site) -> None:
     check({queue["name"] for queue in after["queues"]} == {"empty", *names}, after["queues"])
 
 
-def it_sets_no_policy_and_removes_those_of_an_older_release(s: Site) -> None:
+def it_sets_no_policy(s: Site) -> None:
     for name in "a", "z":
         s.queue(name)
     policy(s.old, "low", "^a", -500, {"max-length": 1})
-    s.api("PUT", "parameters/federation-upstream/%2F/tarry.move", {"value": {"uri": s.old.url, "as-is": True}})
-    policy(s.broker, "tarry.move", ".*", -2 ** 31, {"federation-upstream": "tarry.move"})
-    policy(s.broker, "tarry.move.gone", "^z", 5, {"federation-upstream": "tarry.move", "message-ttl": 1})
     s.move("--keep-links")
     check([one["name"] for one in s.api("GET", "policies")] == ["low"], "policies are left")
     check([one["name"] for one in s.api("GET", "parameters")] == ["tarry.move.a", "tarry.move.z"], "the links")
@@ -494,7 +491,7 @@ def mistakes_change_nothing(s: Site) -> None:
 
 
 @cases([
-    v3_it_copies_and_drains_and_leaves_no_trace, it_sets_no_policy_and_removes_those_of_an_older_release,
+    v3_it_copies_and_drains_and_leaves_no_trace, it_sets_no_policy,
     nothing_is_drained_unasked_while_a_client_is_there, it_waits_for_messages_that_no_length_shows,
     it_does_not_overflow_a_queue, a_wrong_address_shows_and_can_be_corrected, one_vhost_moves_with_its_users,
     a_wrong_address_shows_although_no_queue_has_messages, v4_its_proposals_work, mistakes_change_nothing,

@@ -283,20 +283,6 @@ def move(rig: Rig, old: Broker, management: int, *options: str, **how: Any) -> s
                    f"http://127.0.0.1:{management}", "--dry-run", *options, **how)[1]
 
 
-def test_an_older_broker_cannot_check(rig: Rig) -> None:
-    def without_route(path: str, status: int, body: Any) -> tuple[int, Any]:
-        return (404, {"error": "Object Not Found", "reason": "Not Found"}) if "dry-run" in path else (status, body)
-
-    with Broker() as old, disguised(rig.broker, without_route) as port:
-        rig.environment["TARRYMQCTL_URI"] = f"http://guest:guest@127.0.0.1:{port}"
-        for options in list[str](), ["--one-vhost"]:
-            contains(dry_run(rig, {"queues": [{"vhost": "/", "name": "q"}]}, *options, status=REFUSED)[1],
-                     "cannot check", "nothing was imported")
-        assert rig.api("GET", "queues") == []
-        contains(move(rig, old, old.http, status=REFUSED), "cannot check", "--accept-differences")
-        move(rig, old, old.http, "--accept-differences")
-
-
 def test_a_move_sees_what_the_import_would_do(rig: Rig) -> None:
     with Broker() as old:
         declare(rig.broker, "binned", 1, delayed_retry_min=HOUR_MS)

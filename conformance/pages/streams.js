@@ -25,7 +25,7 @@ async function declare(page, api, base) {
   for (const i of range(0, 50)) {
     await api.call('POST', 'exchanges/%2F/amq.default/publish', { routing_key: 'events', payload: `m${i} ${i === 0 ? 'x'.repeat(70000) : MARKUP}`, payload_encoding: 'string', properties: {} });
   }
-  await api.call('PUT', `${STREAM}/readers/${encodeURIComponent(MARKUP)}`, { offset: 10 });
+  await api.call('PUT', `${STREAM}/reader?name=${encodeURIComponent(MARKUP)}`, { offset: 10 });
   await visit(page, base, STREAM);
   await page.getByText('offsets 0 to 49').waitFor();
   await page.getByText('7D, 1.0 MiB').waitFor();

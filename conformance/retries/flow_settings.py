@@ -15,9 +15,9 @@ pytestmark = pytest.mark.core
 
 BY = {"x-group-by": "header:k"}
 RETRY = {"x-delayed-retry-min": 3_600_000}
-ROUTES = [("GET", "flow"), ("GET", "groups"), ("GET", "groups/a"), ("DELETE", "groups/a/contents"), ("PUT", "flow"),
-          ("DELETE", "flow"), ("PUT", "pause"), ("PUT", "resume"), ("DELETE", "breaker"), ("PUT", "groups/a"),
-          ("DELETE", "groups/a")]
+ROUTES = [("GET", "flow"), ("GET", "groups"), ("GET", "group?key=a"), ("DELETE", "group/contents?key=a"),
+          ("PUT", "flow"), ("DELETE", "flow"), ("PUT", "pause"), ("PUT", "resume"), ("DELETE", "breaker"),
+          ("PUT", "group?key=a"), ("DELETE", "group?key=a")]
 
 
 class Api:
@@ -213,14 +213,14 @@ def test_f4_the_answer_and_the_dry_run_name_the_skipped_queues(api: Api) -> None
 
 def test_f10_exceptions_are_replaced_stored_and_deleted_with_their_queue(api: Api) -> None:
     api.declare("q", BY)
-    odd = "q/groups/" + quote("a/b %<ü>\n")
+    odd = "q/group?key=" + quote("a/b %<ü>\n")
     api.put(odd, limit=1, paused=True)
     api.put(odd, limit=2, rate=5)
-    api.put("q/groups/gone", paused=True)
-    api("DELETE", "q/groups/gone", status=204)
-    assert "limit: got 0, expected" in api.refused("q/groups/a", limit=0)
-    assert "unknown key 'pause'" in api.refused("q/groups/a", pause=True)
-    assert "255 bytes" in api.refused("q/groups/" + "k" * 256, limit=1)
+    api.put("q/group?key=gone", paused=True)
+    api("DELETE", "q/group?key=gone", status=204)
+    assert "limit: got 0, expected" in api.refused("q/group?key=a", limit=0)
+    assert "unknown key 'pause'" in api.refused("q/group?key=a", pause=True)
+    assert "255 bytes" in api.refused("q/group?key=" + "k" * 256, limit=1)
     api.crash()
     assert api.flow("q")["exceptions"] == 1
     assert api("GET", odd) == {"key": "a/b %<ü>\n", "ready": 0, "unacked": 0, "delayed": 0, "state": "idle",
@@ -237,10 +237,10 @@ def test_f10_a_queue_has_at_most_10000_exceptions(api: Api) -> None:
         return {"vhost": "/", "name": name, "arguments": BY, "group_exceptions": exceptions}
     report = api("POST", "/definitions", {"queues": [queue("full", 10_000), queue("more", 10_001)]})
     assert len(report["skipped"]) == 1 and "'more'" in report["skipped"][0]
-    assert "at most 10000" in api.refused("full/groups/new", limit=1)
-    api.put("full/groups/7", limit=2)
-    api("DELETE", "full/groups/8", status=204)
-    api.put("full/groups/new", limit=1)
+    assert "at most 10000" in api.refused("full/group?key=new", limit=1)
+    api.put("full/group?key=7", limit=2)
+    api("DELETE", "full/group?key=8", status=204)
+    api.put("full/group?key=new", limit=1)
     assert (api.flow("full")["exceptions"], api.flow("more")["exceptions"]) == (10_000, 0)
 
 
@@ -248,7 +248,7 @@ def test_f10_definitions_carry_overrides_exceptions_and_rules_but_no_pause(api: 
     api.declare("q")
     api.rule("r", "q", group_by="user-id")
     api.put("q/flow", group_limit=4)
-    api.put("q/groups/a", rate="1/h", paused=True)
+    api.put("q/group?key=a", rate="1/h", paused=True)
     api.put("q/pause")
     exported = api("GET", "/definitions")
     assert exported["queues"][0]["flow_override"] == {"group_limit": 4}
@@ -323,7 +323,7 @@ def test_groups_are_listed_filtered_and_purged(api: Api) -> None:
     assert [(one["halted"], one["due_at"]) for one in api("GET", "q/delayed")["items"]] == [(True, None)]
     for condition, affected in ({"halted": False}, 0), ({"group": "c"}, 0), ({"group": 7, "halted": True}, 1):
         assert api("POST", "q/delayed/drop", {"filter": condition})["affected"] == affected
-    assert api("DELETE", "q/groups/%FF/contents") == {"message_count": 2}
+    assert api("DELETE", "q/group/contents?key=%FF") == {"message_count": 2}
     assert api("GET", "q")["messages"] == 3
     for query in "count=0", "count=1001", "count=x", "state=asleep":
         api("GET", "q/groups?" + query, status=400)
@@ -352,7 +352,7 @@ def test_the_routes_refuse_missing_internal_and_ungrouped_queues(api: Api) -> No
         api(method, "missing/" + route, status=404)
         for queue in internal:
             assert "internal" in api(method, f"{quote(queue)}/{route}", status=400)["reason"]
-        if route.startswith("groups"):
+        if route.startswith("group"):
             assert "has no groups" in api(method, "q/" + route, status=400)["reason"]
 
 
@@ -384,7 +384,7 @@ def test_f44_a_backup_has_all_of_it(api: Api) -> None:
     api.declare("q", BY)
     api.rule("r", "q", rate=3)
     api.put("q/flow", group_limit=2)
-    api.put("q/groups/a", limit=1)
+    api.put("q/group?key=a", limit=1)
     api.put("q/pause", note="kept", duration="1d")
     restored = Broker(os.path.join(api.broker.dir, "restored"))
     os.mkdir(restored.dir)

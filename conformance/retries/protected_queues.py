@@ -3,7 +3,6 @@ converted (flow-spec 4).
 
 Run it with `tools/test conformance/retries/protected_queues.py`.
 """
-import shlex
 import tarfile
 import time
 from pathlib import Path
@@ -14,12 +13,6 @@ from ctl_rig import Rig, contains
 from harness import Broker, until
 
 pytestmark = pytest.mark.details
-
-# What `protect '.*' --framework celery` of 0.16 has stored.
-OLDER_RULE = {
-    "pattern": ".*", "priority": -100, "apply-to": "work_queues", "except": ["morgue"], "delays": "1h", "jitter": 20,
-    "dead_letter_queue": "failed-messages", "breaker_failures": 5, "breaker_hold_max": 604800000,
-    "isolate_suspects": True, "group_by": "header:task", "job_due_by": "header:eta", "retry_rejected": True}
 
 
 class Site(Rig):
@@ -293,28 +286,6 @@ def test_protect_says_whether_it_has_seen_a_failure(site):
     contains(site.run("protect", ".*")[0], "seen failures in: a\n", "seen yet in: b\n")
 
 
-def test_an_older_rule_stays_as_it_is_until_protect_converts_it(site):
-    for name in "celery", "payment.failed", "morgue":
-        site.declare(name)
-    site.api("PUT", "retry-rules/%2F/protect-all", OLDER_RULE)
-    site.run("retry_rule_set", "later", "^celery", "--rate", "9/s")
-    assert site.effective("celery")["breaker_failures"] is None
-    site.run("retry_rule_clear", "later")
-    assert site.effective("celery")["group_by"] == "header:task"
-    assert site.api("GET", "queues/%2F/payment.failed")["retry_rule"] is None
-    notice, = site.api("GET", "attention")["items"]
-    assert (notice["kind"], notice["level"]) == ("older_rule", "notice")
-    site.channel.basic_consume("morgue", print)
-    contains(site.run(*shlex.split(notice["text"].split("tarrymqctl ")[1]))[0], "group_by: from header:task to none",
-             "breaker_by: from none to header:task", "--group-by 'header:task'", "--off except")
-    assert site.effective("celery")["group_by"] is None and site.api("GET", "attention")["items"] == []
-    assert site.api("GET", "queues/%2F/payment.failed")["retry_rule"] == "protect-all"
-    for more, options in ({"group_limit": 2}, ()), ({"group_by": "header:tenant"}, ()), ({}, ("--group-rate", "1/s")):
-        site.api("PUT", "retry-rules/%2F/protect-all", OLDER_RULE | more)
-        answer = site.protect(*options)
-        assert answer["protects"] and answer["group_by"] == (OLDER_RULE | more)["group_by"]
-
-
 def test_a_released_rule_is_converted_and_stays_so(tmp_path):
     with tarfile.open(Path(__file__).parents[2] / "tests/released/a0d843c/data.tar.xz") as archive:
         archive.extractall(tmp_path)
@@ -322,7 +293,7 @@ def test_a_released_rule_is_converted_and_stays_so(tmp_path):
         rig = Rig(broker)
         rig.api("PUT", "permissions/shop/guest", dict.fromkeys(("configure", "write", "read"), ".*"))
         before = rig.api("GET", "retry-rules/shop/protect-none")
-        assert rig.json("protect", "^none", "-p", "shop")["changes"] == ["protects: from none to true"]
+        assert before["protects"] and rig.json("protect", "^none", "-p", "shop")["changes"] == []
         broker.kill()
         broker.start()
-        assert rig.api("GET", "retry-rules/shop/protect-none") == before | {"protects": True}
+        assert rig.api("GET", "retry-rules/shop/protect-none") == before

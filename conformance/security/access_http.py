@@ -53,7 +53,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
 OPEN_TO_OUTSIDERS = [(re.compile(pattern + "$"), tags) for pattern, tags in (
     (r"/api/(consumers|health)/.*", LEVELS),
     (r"/api/(vhost-limits|shovels|federation-links|schedules)/.*", ("monitoring", "administrator")),
-    (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/(delayed|flow|groups.*))", ()),
+    (r"/api/(aliveness-test/{vhost}|queues/{vhost}/{queue}/(delayed|flow|groups))", ()),
     (r".*", ("administrator",)))]
 # In which lists a tag sees a vhost without permissions there.
 LISTED_TO_OUTSIDERS = {
@@ -302,12 +302,12 @@ def rights_in_the_vhost(world):
             ("POST", "queues/%2F/q/redrive", {"target": "r"}, [("write", "exchange", "amq.default"), ("read", "queue", "q")]),
             ("POST", "queues/%2F/log/stream", {}, [("read", "queue", "log")]),
             ("POST", "queues/%2F/log/trim", {"before": "next"}, [("configure", "queue", "log"), ("read", "queue", "log")]),
-            ("PUT", "queues/%2F/log/readers/billing", {"offset": "next"}, [("configure", "queue", "log"), ("read", "queue", "log")]),
-            ("DELETE", "queues/%2F/log/readers/billing", None, [("configure", "queue", "log"), ("read", "queue", "log")]),
+            ("PUT", "queues/%2F/log/reader?name=billing", {"offset": "next"}, [("configure", "queue", "log"), ("read", "queue", "log")]),
+            ("DELETE", "queues/%2F/log/reader?name=billing", None, [("configure", "queue", "log"), ("read", "queue", "log")]),
             ("POST", "queues/%2F/log/replay", {"target": "r"}, [("write", "exchange", "amq.default"), ("read", "queue", "log")]),
             ("POST", "queues/%2F/log/replay", {"exchange": "x"}, [("write", "exchange", "x"), ("read", "queue", "log")]),
             ("PUT", "queues/%2F/fed2", FED, [("configure", "queue", "fed2"), ("read", "queue", "log")]),
-            ("PUT", "queues/%2F/log/feeds/fed", {"offset": "next"}, [("configure", "queue", "fed"), ("read", "queue", "log")]),
+            ("PUT", "queues/%2F/log/feed?queue=fed", {"offset": "next"}, [("configure", "queue", "fed"), ("read", "queue", "log")]),
             ("PUT", "queues/%2F/r/retry", {"min": 2000}, [("configure", "queue", "r")]),
             ("DELETE", "queues/%2F/r/retry", None, [("configure", "queue", "r")]),
             ("DELETE", "queues/%2F/q/contents", None, [("read", "queue", "q")]),

@@ -216,7 +216,7 @@ def test_filters_and_group_keys_show_only_to_those_who_may_read_the_queue(here):
     here.fill("q", [b"m"], {"customer": "hush"})
     body = {"target": "copy", "filter": {"header": "customer", "value": "hush"}}
     assert here.request("POST", "queues/{}/q/redrive", body).status == 202
-    assert here.request("DELETE", "queues/{}/q/groups/hush/contents").status < 300
+    assert here.request("DELETE", "queues/{}/q/group/contents?key=hush").status < 300
     for name, read in ("reader", "^q$"), ("stranger", "^else$"):
         login = here.user(name, "management", read=read)
         for path in "redrives", "audit?action=redrive", "audit?action=purge":

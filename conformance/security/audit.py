@@ -94,7 +94,7 @@ def test_http_changes_have_old_and_new_values(broker: Broker) -> None:
         ("PUT", "queues/%2F/q/retry", {"limit": 3}, "set the retry override"),
         ("DELETE", "queues/%2F/q/retry", None, "removed the retry override"),
         ("PUT", "queues/%2F/q/flow", {"rate": 5}, "set the flow override"),
-        ("PUT", "queues/%2F/q/groups/g", {"limit": 1}, "set the exception of the group 'g'"),
+        ("PUT", "queues/%2F/q/group?key=g", {"limit": 1}, "set the exception of the group 'g'"),
         ("PUT", "queues/%2F/q/pause", {"note": "why"}, "paused the queue"),
         ("PUT", "queues/%2F/q/resume", None, "resumed the queue"),
         ("PUT", "queues/%2F/q/resume", None, None),
@@ -287,7 +287,7 @@ def test_the_command_and_the_log_keep_odd_texts_as_text(broker: Broker) -> None:
     purge, creation = rig.json("audit", ODD)
     assert (purge["name"], purge["client"]) == (ODD, ODD + "\nforged") and creation["client"].startswith("tarrymqctl/")
     assert rig.json("audit", "--action", "purge", "--by", "guest", "--kind", "queue", "-p", "/") == [purge]
-    table, remark = rig.run("audit", "--limit", "1", "--values")
+    table, remark = rig.run("audit", "--count", "1", "--values")
     assert re.search(r"\n\d{4}-.*Z +guest +127.0.0.1 .* purged 0 messages", table) and "older entries" in remark
     assert "no such entries" in rig.run("audit", "other")[1]
     rig.run("audit", "", status=USAGE)

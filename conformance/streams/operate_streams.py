@@ -73,12 +73,12 @@ def mistakes_get_400_and_change_nothing(site: Site) -> None:
     for method, path, body, words in [
             *(("POST", at + "/stream", {"offset": point}, "'offset' must be an offset") for point in points),
             ("POST", at + "/stream", {"filter": {"bdy": "m"}}, "not a key of a filter"),
-            ("POST", at + "/trim", {}, "'before' must be"), ("PUT", at + "/readers/r", {}, "'offset' must be"),
+            ("POST", at + "/trim", {}, "'before' must be"), ("PUT", at + "/reader?name=r", {}, "'offset' must be"),
             ("POST", at + "/trim", {"before": 1, "dry_run": True}, "unknown key 'dry_run'"),
             ("POST", at + "/trim", {"before": 1767225600000}, "write 2026-01-01T00:00:00Z"),
-            ("PUT", at + "/readers/r", {"offset": "1767225600000"}, "far beyond the end"),
+            ("PUT", at + "/reader?name=r", {"offset": "1767225600000"}, "far beyond the end"),
             ("POST", at + "/trim?dry_run=true", {"before": 1}, "no dry run"),
-            ("PUT", at + "/readers/" + "r" * 256, {"offset": 0}, "1 to 255 bytes"),
+            ("PUT", at + "/reader?name=" + "r" * 256, {"offset": 0}, "1 to 255 bytes"),
             ("POST", at + "/replay", {"from": 2, "to": 1}, "later than"),
             ("POST", at + "/replay", {"from": "1h", "to": "2h"}, "later than"),
             ("POST", at + "/replay", {"target": "plain", "exchange": "amq.direct"}, "not both"),
@@ -128,7 +128,7 @@ def st95_readers_are_moved_and_show_their_lag(site: Site) -> None:
     check(len(site.api("GET", at + "?consumer_details_max=1")["reader_details"]) == 1, "the limit")
     site.run("move_reader", "lagging", "workers", "-2", "--fed-queue")
     check(site.payloads("workers", 2) == ["m8", "m9"], "the feed was not moved")
-    site.api("DELETE", f"{at}/readers/{quote(ODD_NAME)}")
+    site.api("DELETE", f"{at}/reader?name={quote(ODD_NAME)}")
     site.run("forget_reader", "lagging", ODD_NAME, status=NOT_FOUND)
     check([one["text"] for one in site.api("GET", "audit?name=lagging&action=change")["items"]] == [
         f"removed the place of the reader '{ODD_NAME}'", "changed the place of the fed queue 'workers'",

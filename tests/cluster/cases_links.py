@@ -76,21 +76,6 @@ def the_links_of_a_restored_cluster_stay_paused_after_a_failover(cluster: Cluste
     check(first.start(alone=True).get("shovels/%2F/s")["paused"], "a node that has left runs the link")
 
 
-def links_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
-    cluster.form(size=2)
-    cluster.kill_nodes()
-    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": 7})
-    leader = cluster.start()[0]
-    links = links_to(start_apart(cluster))
-    for path, body in links.items():
-        status, answer = leader.try_api("PUT", path, body)
-        check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
-    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
-    cluster.wait_for_status(lambda status: status["format"] > 7, "the format has risen")
-    for path, body in links.items():
-        leader.api(path, body, "PUT")
-
-
 def no_link_reaches_etcd(cluster: Cluster) -> None:
     def refusal(url: str) -> str:
         value = {"src-uri": "amqp://", "src-queue": "q", "src-queue-args": {"x-delayed-retry-min": 50}, "dest-uri": url}

@@ -17,7 +17,7 @@ from harness import PROGRAM, check, free_port, parameter, until
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
-OLDEST_FORMAT = 4
+OLDEST_FORMAT = 15
 
 
 def hand_over_with_one_election(cluster: Cluster, target: Node) -> None:
@@ -45,7 +45,7 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
         node.start()
         wait_for_confirms(cluster, load)
 
-    with under_load(cluster, with_flow=False) as load:
+    with under_load(cluster) as load:
         upgrade(first)
         for node in first, leader:   # Each version leads the other for a while.
             cluster.hand_over(node)
@@ -68,29 +68,16 @@ def a_rolling_upgrade_under_load_loses_nothing(cluster: Cluster) -> None:
             first.start()
 
 
-def f44_flow_settings_wait_for_the_end_of_an_upgrade_and_survive_a_failover(cluster: Cluster) -> None:
-    cluster.form()
-    cluster.kill_nodes()
-    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": 5})
-    cluster.start()
-    leader = cluster.wait_until_in_sync()
-    check(leader.try_api("PUT", "queues/%2F/q", {"durable": True})[0] == 201, "a plain queue was refused")
+def f44_flow_settings_survive_a_failover(cluster: Cluster) -> None:
+    leader = cluster.form()[0]
+    leader.api("queues/%2F/q", {"durable": True}, "PUT")
     changes = {"queues/%2F/ordered": {"durable": True, "arguments": {"x-group-by": "queue", "x-group-order": "keep"}},
                "retry-rules/%2F/r": {"pattern": "q", "rate": 5}, "queues/%2F/q/flow": {"group_by": "routing-key"},
                "queues/%2F/q/pause": {"note": "kept", "duration": "1d"}, "queues/%2F/q/retry": {"delays": "1s"},
                "retry-rules/%2F/keyed": {"pattern": "q", "dead_letter_queue": "failed"},
                "retry-rules/%2F/typed": {"pattern": "q", "min": 5, "type": "all", "priority": 1},
                "retry-rules/%2F/quorum": {"pattern": "q", "min": 5, "apply-to": "quorum_queues", "priority": 2}}
-    for path, body in changes.items():
-        status, answer = leader.try_api("PUT", path, body)
-        check(status == 400 and "finish-upgrade" in answer["reason"], f"{path}: {status} {answer}")
-    status, answer = leader.try_api("PUT", "queues/%2F/q/retry", {"dead_letter_queue": "failed"})
-    check(status == 400 and "finish-upgrade" in answer["reason"], f"the override: {status} {answer}")
-    cluster.ctl_ok(leader, "retry_rule_set", "safe", "q", "--min", "1s", "--dead-letter-queue", "dead")
-    check(leader.get("queues/%2F/q")["policy"] == "tarry.rule.safe", "no policy stands in for the key")
-    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
-    cluster.wait_for_status(lambda status: status["format"] > 5, "the format has risen")
-    for path, body in (changes | {"queues/%2F/q/groups/a": {"limit": 1}}).items():
+    for path, body in (changes | {"queues/%2F/q/group?key=a": {"limit": 1}}).items():
         check(leader.try_api("PUT", path, body)[0] in (201, 204), f"{path} was refused")
     paths = ["queues/%2F/ordered/flow", "queues/%2F/q/flow", "queues/%2F/q/retry"]
     before = [leader.get(path) for path in paths]

@@ -9,8 +9,6 @@ from harness.streams import Reader, Writer, arguments, numbered, numbers, offset
 from servers import Node
 from steps import check_that_it_waits, recover
 
-FORMAT_WITHOUT_STREAMS = 8
-
 
 def load(ledger: StreamLedger, node: Node) -> None:
     ledger.connect(node)
@@ -145,21 +143,3 @@ def a_recovery_gives_no_offset_twice(cluster: Cluster) -> None:
     cluster.hand_over(behind)
     Writer(behind).add(numbered([11]))
     check(offsets(Reader(behind, offset).read(2)) == [offset, offset + 1], "the offsets have jumped again")
-
-
-def streams_wait_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
-    cluster.form()
-    cluster.kill_nodes()
-    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": FORMAT_WITHOUT_STREAMS})
-    leader = cluster.start()[0]
-    queues = [{"name": name, "vhost": "/", "durable": True, "arguments": named}
-              for name, named in (("s", arguments(queue_type="stream")), ("fed", arguments(stream_source="s")))]
-    status, answer = leader.try_api("PUT", path("s"), queues[0])
-    check(status == 400 and "finish-upgrade" in answer["reason"], f"{status} {answer}")
-    skipped = leader.api("definitions", {"queues": queues})["skipped"]
-    check(["finish-upgrade" in line for line in skipped] == [True, True], skipped)
-    check(leader.get("queues") == [], "a queue was made")
-    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
-    cluster.wait_for_status(lambda status: status["format"] > FORMAT_WITHOUT_STREAMS, "the format has risen")
-    Writer(leader).stream().queue("fed", stream_source="s").add(numbered([0]))
-    check(offsets(Reader(leader, queue="fed").take(1)) == [0], "the queue is not fed")

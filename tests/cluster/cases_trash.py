@@ -10,8 +10,6 @@ from harness.client import connect
 from harness.trash import TrashBook, await_trash, bring_back, drop, figures, stored
 from harness.wire import Gone, short
 
-FORMAT_WITHOUT_TRASH = 9
-
 
 def the_trash_loses_and_doubles_nothing_across_failovers(cluster: Cluster) -> None:
     book, stop = TrashBook(), threading.Event()
@@ -39,20 +37,6 @@ def the_trash_loses_and_doubles_nothing_across_failovers(cluster: Cluster) -> No
     bring_back(leader, "q")
     check(stored(leader, "q", "ready") == list(range(20)), "the messages did not come back")
     cluster.compare_stores()
-
-
-def the_trash_waits_for_the_end_of_an_upgrade(cluster: Cluster) -> None:
-    cluster.form()
-    cluster.kill_nodes()
-    cluster.etcd.write("state", cluster.etcd.read("state") | {"format": FORMAT_WITHOUT_TRASH})
-    leader = cluster.start()[0]
-    drop(leader, "q", [1])
-    await_trash(leader, "q", 0, 1)
-    cluster.wait_for(lambda: "needs tarrymqctl cluster finish-upgrade" in leader.log(), "the log names the remedy")
-    cluster.ctl_ok(leader, "cluster", "finish-upgrade")
-    cluster.wait_for_status(lambda status: status["format"] > FORMAT_WITHOUT_TRASH, "the format has risen")
-    drop(leader, "q", [2])
-    await_trash(leader, "q", 1, 1)
 
 
 def a_deletion_that_a_failover_interrupts_is_shown_and_can_be_undone(cluster: Cluster) -> None:

@@ -272,24 +272,20 @@ CONSUMERS = [Role.work, Role.work, Role.move, Role.move, Role.work_in_order, Rol
 ALL_ROLES = CONSUMERS + [Role.publish_with_confirms, Role.publish_with_confirms, Role.publish_in_transactions,
                          Role.publish_in_order, Role.define, Role.purge_or_delete, Role.redrive,
                          Role.publish_with_ids, Role.work_with_ids, Role.work_carelessly, Role.limit_or_restore]
-FLOW_ROLES = [Role.publish_in_order, Role.work_in_order, Role.publish_with_ids, Role.work_with_ids, Role.drain_ids,
-              Role.work_carelessly, Role.limit_or_restore]
 
 
 class Load:
-    def __init__(self, nodes: list[Node], seed: int, pace_s: float, with_flow: bool = True) -> None:
+    def __init__(self, nodes: list[Node], seed: int, pace_s: float) -> None:
         """`pace_s` is the mean pause between a publisher's batches. An older format refuses flow settings."""
         self.nodes, self.chance, self.pace_s = nodes, random.Random(seed), pace_s
         self.book = Book()
-        self.left_out = [] if with_flow else FLOW_ROLES
-        for declare in [declare_all] + [self.book.order.declare, self.book.ids.declare] * with_flow:
+        for declare in declare_all, self.book.order.declare, self.book.ids.declare:
             with_client(next(node for node in nodes if node.is_up), declare)
 
     @contextlib.contextmanager
     def running(self, roles: Sequence[Callable[[Role, Node], None]] = ALL_ROLES) -> Iterator[None]:
         stop = threading.Event()
-        threads = [threading.Thread(target=Role(self, stop).run, args=(work,), daemon=True)
-                   for work in roles if work not in self.left_out]
+        threads = [threading.Thread(target=Role(self, stop).run, args=(work,), daemon=True) for work in roles]
         for thread in threads:
             thread.start()
         try:

@@ -51,9 +51,9 @@ def recover(cluster: Cluster, node: Node) -> str:
 
 
 @contextlib.contextmanager
-def under_load(cluster: Cluster, with_flow: bool = True) -> Iterator[Load]:
+def under_load(cluster: Cluster) -> Iterator[Load]:
     """Runs the ledger's clients, and checks the ledger and the stores afterwards."""
-    load = Load(cluster.nodes, random.randrange(1 << 24), pace_s=0.1, with_flow=with_flow)
+    load = Load(cluster.nodes, random.randrange(1 << 24), pace_s=0.1)
     with load.running():
         wait_for_confirms(cluster, load)
         yield load

@@ -10,7 +10,7 @@
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "tarrymq/http/management_server.h"
+#include "unit/http/monitored_server.h"
 #include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
@@ -40,9 +40,7 @@ class FuzzedServer final : public BrokerTest {
     HttpSettings settings;
     settings.port = 0;
     settings.oauth = &oauth_;
-    auto started = ManagementServer::start(settings, management());
-    FUZZ_CHECK(started.has_value());
-    server_ = std::move(*started);
+    server_ = std::make_unique<http_test::MonitoredServer>(settings, management());
     OAuthSettings provider;  // The server stands for one that answers 404.
     provider.issuer = "http://127.0.0.1:" + std::to_string(server_->port());
     provider.client_id = "pages";
@@ -107,7 +105,7 @@ class FuzzedServer final : public BrokerTest {
 
   const SystemClock oauth_clock_;
   OAuth oauth_{oauth_clock_};
-  std::unique_ptr<ManagementServer> server_;
+  std::unique_ptr<http_test::MonitoredServer> server_;
   std::string password_hash_;
 };
 

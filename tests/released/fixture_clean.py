@@ -279,14 +279,15 @@ def flow(shop: Ledger) -> Object:
     shop.reject_with(shop.take("ordered"), permanent=True)
     override, retries = {"group_limit": 3, "rate": "10/s"}, {"delays": "1m,1h"}
     exception = {"limit": 1, "rate": "1/d burst 2", "paused": True}
-    for path, body in ("flow", override), ("retry", retries), ("groups/gr%C3%BCn", exception), ("pause", {"note": "ü"}):
+    for path, body in (("flow", override), ("retry", retries), ("group?key=gr%C3%BCn", exception),
+                       ("pause", {"note": "ü"})):
         shop.broker.api("queues/shop/paused/" + path, body, "PUT")
     return {
         "/api/queues/shop/ordered/delayed": {"items": [{"payload": "halts", "halted": True, "due_at": None}]},
         "/api/queues/shop/ordered/flow": {"effective": {"group_order": "strict", "breaker_failures": 5}},
         "/api/queues/shop/paused/flow": {"override": override, "pause": {"note": "ü", "until": None}},
         "/api/queues/shop/paused/retry": {"override": retries},
-        "/api/queues/shop/paused/groups/gr%C3%BCn": {"exception": exception},
+        "/api/queues/shop/paused/group?key=gr%C3%BCn": {"exception": exception},
     }
 
 

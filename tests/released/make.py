@@ -15,7 +15,6 @@ import tarfile
 import tempfile
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), ".."))
-import surface  # noqa: E402
 from compare import HERE  # noqa: E402
 from fixture_clean import check_layout, make_clean  # noqa: E402
 from fixture_killed import make_killed  # noqa: E402
@@ -46,7 +45,6 @@ def main() -> None:
     pack(f"{work}/killed/data", f"{out}/data-killed.tar.xz")
     with lzma.open(f"{out}/expected.json.xz", "wt", encoding="utf-8") as file:
         json.dump(expected, file, ensure_ascii=False, separators=(",", ":"))
-    surface.freeze(bin_dir, f"{work}/data", expected["clean"]["stopped_ms"], f"{out}/api.json.xz", work)
     shutil.rmtree(work)
     for name in sorted(os.listdir(out)):
         print(f"{os.path.getsize(f'{out}/{name}'):>9} {name}")

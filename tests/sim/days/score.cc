@@ -5,8 +5,7 @@
 #include <set>
 
 #include "sim/days/model_queue.h"
-#include "tarrymq/http/management_server.h"
-#include "tarrymq/monitor/incident_book.h"
+#include "tarrymq/monitor/monitor.h"
 #include "unit/http/fake_management.h"
 
 namespace tarry::sim::days {
@@ -17,11 +16,6 @@ constexpr uint64_t kSurveyMs = 5 * kSecond, kLookMs = 10 * kMinute;
 struct Exchanges : http_test::FakeExchangeOperations {
   std::vector<ExchangeInfo> list(const Scope&) override { return all; }
   std::vector<ExchangeInfo> all;
-};
-
-struct AtOnce : http::Responder::Sink {
-  void deliver(http::Response) override {}
-  void run_later(std::function<void()> work) override { work(); }
 };
 
 /// A broker whose queues are models. Each has an exchange of the same name, which is its number.
@@ -50,8 +44,8 @@ class Days {
     broker_.cause_list.clear();
     for (size_t i = 0; i < queues_.size(); ++i)
       queues_[i].show(broker_.queue_list[i], exchanges_->all[i], broker_.cause_list);
-    const http::IncidentBook::Survey survey{true, now_ms};
-    look(true, [&](const http::Concern& concern) { book_.see(survey, concern); });
+    const monitor::IncidentBook::Survey survey{true, now_ms};
+    look(true, [&](const monitor::Concern& concern) { book_.see(survey, concern); });
     book_.finish(survey);
     for (auto one = book_.next_untold(0); one; one = book_.next_untold(one->id)) {
       book_.set_told(one->id, one->news(), true);
@@ -62,7 +56,7 @@ class Days {
   }
 
   void judge() {
-    for (const http::Incident& one : book_.list(SIZE_MAX, &http::Incident::needs_action))
+    for (const monitor::Incident& one : book_.list(SIZE_MAX, &monitor::Incident::needs_action))
       told_[one.id].incident = one;
     for (size_t i = 0; i < queues_.size(); ++i) {
       std::vector<const Told*> own;
@@ -76,7 +70,7 @@ class Days {
  private:
   struct Told {
     uint64_t at_ms = 0;
-    http::Incident incident{};  // as it was last seen
+    monitor::Incident incident{};  // as it was last seen
   };
 
   template <class Finding>
@@ -84,20 +78,20 @@ class Days {
     return one.queue.empty() ? one.subject : one.queue;
   }
 
-  void look(bool learns, http::TakeConcern take) {
-    http::find_queue_concerns(context_, {{.user = "", .unrestricted = true}, "", learns},
-                              http::Responder(std::make_shared<AtOnce>()), std::move(take), [] {});
+  void look(bool learns, monitor::TakeConcern take) {
+    monitor::find_queue_concerns(monitor_, {{.user = "", .unrestricted = true}, "", learns},
+                              [](const auto& work) { work(); }, std::move(take), [](const auto&) {});
   }
 
   void compare_overview() {
     std::set<std::string> red, open;
-    look(false, [&](const http::Concern& one) {
+    look(false, [&](const monitor::Concern& one) {
       if (one.needs_action) red.insert(name_of(one));
     });
-    const auto lasts = [](const http::Incident& one) {
+    const auto lasts = [](const monitor::Incident& one) {
       return one.needs_action() && one.ended_ms == 0;
     };
-    for (const http::Incident& one : book_.list(SIZE_MAX, lasts)) open.insert(name_of(one));
+    for (const monitor::Incident& one : book_.list(SIZE_MAX, lasts)) open.insert(name_of(one));
     ++score_.looks;
     score_.disagreements += red != open;
   }
@@ -150,7 +144,7 @@ class Days {
       judge_story(queue, one, first->incident);
   }
 
-  void judge_story(size_t queue, const Planted& one, const http::Incident& incident) {
+  void judge_story(size_t queue, const Planted& one, const monitor::Incident& incident) {
     constexpr uint64_t kSlackMs = 10 * kSecond;
     const uint64_t dead = std::max(incident.died, incident.letters);
     const bool cause = incident.cause == one.trouble.cause;
@@ -169,12 +163,11 @@ class Days {
 
   const uint64_t seed_;
   Score& score_;
-  const HttpSettings settings_{};
   http_test::FakeManagement broker_;
   const std::shared_ptr<Exchanges> exchanges_ = std::make_shared<Exchanges>();
-  http::Context context_{broker_, settings_};
+  monitor::Monitor monitor_{broker_};
   // A small book is quicker, and still has room for the open incidents.
-  http::IncidentBook book_{400, settings_.incident_quiet_ms};
+  monitor::IncidentBook book_{400, monitor_.settings.incident_quiet_ms};
   std::vector<ModelQueue> queues_;
   std::map<uint64_t, Told> told_;  // by the id of the incident
 };

@@ -7,7 +7,6 @@
 #include <random>
 #include <set>
 
-#include "runtime/built_in_zones.h"
 #include "tarrymq/broker/cron.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/zone_database.h"
@@ -218,25 +217,24 @@ TEST(Cron, F35_RandomLinesAgreeWithWatchingTheClock) {
   }
 }
 
-TEST(ZoneDatabase, TheSystemsZonesWinOnlyIfTheyAreNewerAndWhole) {
+TEST(ZoneDatabase, OnlyUtcAndTheListedZonesThatAreWholeAreKnown) {
   const std::string folder = testing::TempDir() + "zones-" + std::to_string(::getpid());
   const auto hours_east = [&](const char* name) {
     ZoneDatabase database(folder);
     const auto zone = database.find(name);
     return zone ? (*zone)->rules.At(absl::UnixEpoch()).offset / 3600 : -1;
   };
-  EXPECT_EQ(hours_east("Japan"), 9);
+  EXPECT_EQ(hours_east("utc"), 0);
+  EXPECT_THAT(ZoneDatabase(folder).find("Japan").error(), testing::HasSubstr("install tzdata"));
   std::filesystem::create_directories(folder);
-  for (const BuiltInZone& zone : built_in_zones())
-    if (zone.name == "Asia/Dubai") std::ofstream(folder + "/Japan") << zone.tzif;
+  for (const char* name : {"/Japan", "/Unlisted"})
+    std::filesystem::copy_file("/usr/share/zoneinfo/Asia/Dubai", folder + name);
   std::ofstream(folder + "/Poland") << "TZif";
-  for (const std::string version : {"2001a", "unknown", "2999a"}) {
-    std::ofstream(folder + "/tzdata.zi")
-        << "# version " << version << "\nZ Japan 4 - X\nZ Poland 4 - X\nL Japan Atlantis\n";
-    EXPECT_EQ(hours_east("Japan"), version == "2999a" ? 4 : 9);
-    EXPECT_EQ(hours_east("Atlantis"), version == "2999a" ? 4 : -1);
-    EXPECT_EQ(hours_east("Poland"), 1);
-  }
+  std::ofstream(folder + "/tzdata.zi") << "Z Japan 4 - X\nZ Poland 4 - X\nL Japan Atlantis\n";
+  EXPECT_EQ(hours_east("japan"), 4);
+  EXPECT_EQ(hours_east("Atlantis"), 4);
+  EXPECT_EQ(hours_east("Poland"), -1);
+  EXPECT_EQ(hours_east("Unlisted"), -1);
   std::filesystem::remove_all(folder);
 }
 

@@ -8,7 +8,6 @@
 
 #include "broker/stored/definition_codec.h"
 #include "support/source_tree.h"
-#include "tarrymq/broker/going_back.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry::definition {
@@ -141,13 +140,6 @@ class StoredBytes : public BrokerTest {
     entry.arguments = arguments(
         {{"x-group-by", FieldValue::text("queue")}, {"x-stream-source", FieldValue::text("s")}});
     entry.retry_override = SharedValue(all_retry_settings());
-    entry.ignores_flow_arguments = entry.ignores_stream_source = true;
-    entry.changed_flow().pause = Pause{"", 21};
-    add("queue-added_retries", queue_key("v", "q"), queue_value(entry));
-    QueueSettings declared;
-    declared.retry_enabled = true;
-    entry.declared = SharedValue(declared);
-    entry.ignores_flow_arguments = entry.ignores_stream_source = false;
     entry.changed_flow().changes = some_flow_values();
     entry.changed_flow().pause = Pause{"note", 21, 22};
     add("queue-all", queue_key("v", "q"), queue_value(entry));
@@ -185,8 +177,6 @@ class StoredBytes : public BrokerTest {
     link.bookmark = {32, 33, 34};
     link.old_bindings = {{{}, "x", "k"}, {{}, "y", ""}};
     add("parameter-all", key, value_of(parameter));
-    link.stores_place = false;
-    add("parameter-without_place", key, value_of(parameter));
   }
 
   void add_redrives() {
@@ -243,8 +233,7 @@ class StoredBytes : public BrokerTest {
       }
       case Kind::queue: {
         const auto read = object_from<StoredQueue>(parts, table);
-        return {queue_key(parts[0], read.declare.name),
-                queue_value(entry_of(read, table.find("retry_override") != nullptr))};
+        return {queue_key(parts[0], read.declare.name), queue_value(entry_of(read))};
       }
       case Kind::binding:
         return {sample.key, value_of(object_from<BindingSpec>(parts, table))};
@@ -285,21 +274,13 @@ class StoredBytes : public BrokerTest {
     return {};
   }
 
-  QueueEntry entry_of(const StoredQueue& read, bool has_retries) {
+  QueueEntry entry_of(const StoredQueue& read) {
     QueueEntry entry;
     entry.handle = vhost().find_queue(read.declare.auto_delete ? "second" : "first");
     EXPECT_EQ(read.id, entry.handle->id);
     EXPECT_TRUE(read.declare.durable);
     entry.arguments = read.declare.arguments;
-    QueueSettings declared;
-    declared.retry_enabled = has_retries;
-    entry.declared = SharedValue(declared);
     entry.retry_override = SharedValue(read.retry_override);
-    entry.ignores_flow_arguments = !read.heeds_flow_arguments;
-    entry.ignores_stream_source = !read.heeds_stream_source;
-    entry.ignores_id_arguments = !read.heeds_id_arguments;
-    entry.has_older_arguments = !read.has_job_arguments;
-    entry.has_older_override = !read.has_job_override;
     entry.changed_flow().changes = read.flow_override;
     entry.changed_flow().pause = read.pause;
     return entry;
@@ -334,41 +315,6 @@ TEST_F(StoredBytes, AreThoseOfTheReleases) {
   EXPECT_EQ(released.size(), samples_.size());
   for (const auto& [name, key, value] : samples_)
     EXPECT_EQ(name + " " + printable_bytes(key) + " " + printable_bytes(value), released[name]);
-}
-
-TEST_F(StoredBytes, AreObstaclesToGoingBackBeforeTheVersionThatKnowsThem) {
-  // Every sample must be here. The state of a schedule counts only for what its schedule lacks.
-  const std::map<int, std::string> first_versions = {
-      {4,
-       "vhost-none vhost-all user-none user-all permission topic_permission exchange-none "
-       "exchange-all binding-none binding-all tombstone queue-none policy operator_policy "
-       "retry_rule-none parameter-none redrive-none redrive-first_filter redrive-ended_filter "
-       "redrive-ended_replay schedule_state-none schedule_state-all"},
-      {6, "group_exception-none group_exception-all"},
-      {8, "parameter-link"},
-      {9,
-       "stream_place-end stream_place-feed stream_place-reader stream_place-replay redrive-replay "
-       "redrive-all"},
-      {10, "parameter-without_place"},
-      {11, "queue-added_retries queue-all retry_rule-all parameter-all"},
-      {12, "queue-jobs retry_rule-jobs retry_rule-except"},
-      {14, "queue-job_ids schedule"},
-      {17, "retry_rule-protects"},
-      {18, "schedule-id_header schedule_state-paused trash"}};
-  for (const auto& [name, key, value] : samples_) {
-    DataSurvey data;
-    data.definitions.emplace_back(key, value);
-    int first = 19;
-    for (; first > 4; --first) {
-      const auto found = obstacles_to_going_back("0." + std::to_string(first - 1), data, 0);
-      ASSERT_TRUE(found) << name << ": " << found.error();
-      if (!found->empty()) break;
-    }
-    const auto row = first_versions.find(first);
-    EXPECT_TRUE(row != first_versions.end() &&
-                (" " + row->second + " ").find(" " + name + " ") != std::string::npos)
-        << "the check says that " << name << " needs 0." << first;
-  }
 }
 
 TEST_F(StoredBytes, AreReadWithoutLoss) {

@@ -96,24 +96,6 @@ TEST_F(Streams, ST65_APolicyRulesOverTheArgumentAndAnOperatorOnlyLowersIt) {
   EXPECT_EQ(size_with(false, "message-ttl", 1000), 50u) << "a policy for other queues";
 }
 
-TEST_F(Streams, AStoredPolicyWithAnAgeThatIsNowRefusedStillRulesOverQueues) {
-  const PolicyInfo old{"/", "old", ".*", "all", 0, arguments({{"max-age", text("a week")}})};
-  EXPECT_FALSE(check_policy(old, false));
-  store(definition::policy_key("/", "old", false), definition::value_of(old));
-  restart();
-  ASSERT_TRUE(declare(queue("q")));
-  EXPECT_EQ(management().queues->find("/", "q")->policy, "old");
-}
-
-TEST_F(Streams, AClusterRefusesThemUntilItsUpgradeIsFinished) {
-  options_.cluster_format = [] { return 8u; };
-  restart();
-  EXPECT_TRUE(refusal(stream("s")).ends_with("finish-upgrade"));
-  EXPECT_TRUE(refusal(fed("f")).ends_with("finish-upgrade"));
-  const VhostInfo info{.name = "/", .default_queue_type = "stream"};
-  EXPECT_FALSE(ask<Answered<bool>>([&](auto answer) { management().vhosts->put(info, answer); }));
-}
-
 TEST_F(Streams, AnExportKeepsATimestampAsTheStartOfAFeed) {
   const FieldTable start = arguments({{"x-stream-offset", {'T', int64_t{1'700'000'000}}}});
   EXPECT_THAT(import(R"({"queues": [{"name": "f", "arguments":

@@ -28,7 +28,7 @@ struct SimMachine {
     options.version = "1.0";
     options.data_dir = "/data";
     options.boot_id = "boot";
-    options.format_max = options.format_min;
+    options.format_max = options.format_min = 4;
   }
   /// Returns what the member file says.
   MemberRecord member() const {
@@ -54,7 +54,6 @@ struct SimMachine {
   std::string start_error;  // The broker refuses to start with this line.
   std::string port_error;   // The broker starts, and then fails to open its ports with this line.
   bool start_hangs = false;  // The broker's start stands still, although the member file works.
-  bool speaks_first_protocol = false;
   bool spoiled = false;
   uint64_t joined_epoch = 0;  // the highest in which the node has followed or led
   int64_t start_ms = 20;    // that the broker's start takes
@@ -272,14 +271,10 @@ class SimCluster {
     check_nodes_in_sync(records);
   }
 
-  void inspect(SimMachine& sender, std::string& text) {
-    if (!sender.speaks_first_protocol && text.find("hello") == std::string::npos) return;
-    ControlMessage message = decode_message(text).value();
+  void inspect(SimMachine& sender, const std::string& text) {
+    if (text.find("hello") == std::string::npos) return;
+    const ControlMessage message = decode_message(text).value();
     if (message.type == ControlMessage::Type::hello) check_epoch(sender, message.epoch);
-    if (!sender.speaks_first_protocol) return;
-    message.protocol_max = std::min(message.protocol_max, 1U);
-    message.data_epoch = 0;
-    text = encode(message);
   }
   /// A node is about to follow or to lead in `epoch`.
   void check_epoch(SimMachine& machine, uint64_t epoch) {

@@ -51,10 +51,27 @@ TEST_F(ClusterUpgrade, TheTimeSinceTheLastNodeWasUpgradedOutlastsAChangeOfLeader
   EXPECT_EQ(upgradable_ms(), std::nullopt);
 }
 
-TEST_F(ClusterUpgrade, AFollowerOfTheFirstLinkProtocolJoins) {
-  sim["b"].speaks_first_protocol = true;
-  form();
-  EXPECT_TRUE(sim.confirms_within(200));
+TEST_F(ClusterUpgrade, AFormatThatIsTooOldRisesOnlyAfterAllNodesHaveStopped) {
+  form(sim, "a");
+  const auto upgrade = [&](const char* name) {
+    sim[name].options.format_min = 5;
+    sim[name].options.format_max = 6;
+    sim.start(name);
+  };
+  sim.stop("c");
+  sim.run(300);
+  upgrade("c");
+  sim.run(1000);
+  EXPECT_THAT(sim["c"].exit_line, HasSubstr("stop all nodes"));
+  EXPECT_EQ(sim.state().format, 4u);
+  for (const char* name : {"b", "a"}) {
+    sim.stop(name);
+    sim.run(1000);
+  }
+  for (const char* name : {"c", "b", "a"}) upgrade(name);
+  ASSERT_TRUE(becomes("abc", 10'000));
+  EXPECT_EQ(sim.state().format, 5u);
+  EXPECT_THAT(finish_upgrade(sim.leader()), HasSubstr("now uses format 6"));
 }
 
 TEST_F(ClusterUpgrade, ALeaderRefusesAProgramWithoutACommonProtocolOrFormat) {

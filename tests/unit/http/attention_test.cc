@@ -57,7 +57,7 @@ TEST_F(Attention, AHealthyBrokerHasNothingToSay) {
 }
 
 TEST_F(Attention, LinksNeedActionWhenDownOrHeldUpForAMinute) {
-  settings.incident_quiet_ms = 0;  // A link then gets no time to come back.
+  watching.incident_quiet_ms = 0;  // A link then gets no time to come back.
   const auto add_link = [this](const char* name, LinkStatus::State state) -> LinkStatus& {
     LinkStatus& made = broker.link_list.emplace_back();
     made.vhost = "/";

@@ -7,6 +7,7 @@
 #include <mutex>
 
 #include "fake_management.h"
+#include "monitored_server.h"
 #include "support/tls_client.h"
 #include "tarrymq/http/standby_server.h"
 #include "tarrymq/io/networks.h"
@@ -142,12 +143,12 @@ class ClusterHttp : public ::testing::Test {
     broker.overview_info.node = broker.overview_info.cluster_name = "tarrymq@localhost";
     broker.overview_info.listeners.push_back({"amqp", {"127.0.0.1"}, 5672});
     settings.port = settings.tls_port = 0;
-    settings.cluster = &cluster;
+    settings.cluster = watching.cluster = &cluster;
     settings.login_failure_delay_ms = 0;
   }
   ManagementServer& leader() {
-    if (!leader_) leader_ = value_or_throw(ManagementServer::start(settings, broker));
-    return *leader_;
+    if (!leader_) leader_ = std::make_unique<MonitoredServer>(settings, broker, watching);
+    return *leader_->server;
   }
   StandbyServer& standby() {
     if (!standby_) standby_ = value_or_throw(StandbyServer::start(settings, 0));
@@ -172,10 +173,12 @@ class ClusterHttp : public ::testing::Test {
   FakeManagement broker;
   FakeCluster cluster;
   HttpSettings settings;
+  monitor::MonitorSettings watching;
+  monitor::Monitor of_metrics{broker};
   PassingPort passing;
   Networks proxies;
   std::unique_ptr<TlsContext> tls;
-  std::unique_ptr<ManagementServer> leader_;
+  std::unique_ptr<MonitoredServer> leader_;
   std::unique_ptr<StandbyServer> standby_;
 };
 
@@ -195,7 +198,7 @@ TEST_F(ClusterHttp, TheStatusHasTheMembersUnderTheirOwnNames) {
 }
 
 TEST_F(ClusterHttp, ADegradedClusterNeedsAttention) {
-  settings.incident_quiet_ms = 0;  // A node then gets no time to come back.
+  watching.incident_quiet_ms = 0;  // A node then gets no time to come back.
   const auto items = [&](std::string_view user) {
     return call("GET", "/api/attention", "", user).json()["items"];
   };
@@ -233,7 +236,7 @@ TEST_F(ClusterHttp, AFollowerGetsAMinuteToComeBack) {
 }
 
 TEST_F(ClusterHttp, AStalledFollowerWrongClocksAndAForgottenUpgradeNeedActionOnlyBeyondALimit) {
-  settings.incident_quiet_ms = 0;
+  watching.incident_quiet_ms = 0;
   const auto seen_after = [&](const std::function<void(ClusterStatus&)>& change) {
     cluster.change([&](ClusterStatus& status) {
       status = FakeCluster().status();
@@ -473,7 +476,7 @@ TEST_F(ClusterHttp, TheLeadersMetricsHaveTheLagOfConnectedFollowers) {
     status.members[2].stalled_ms = 61'000;
     status.upgradable_ms = 9000;
   });
-  const auto open = ManagementServer::start_metrics(settings, broker);
+  const auto open = ManagementServer::start_metrics(settings, of_metrics);
   ASSERT_TRUE(open.has_value());
   for (const std::string& text :
        {call("GET", "/metrics").body, call("GET", "/metrics/per-object").body,
@@ -531,7 +534,7 @@ TEST_F(ClusterHttp, AStandbysMetricsPortHasNothingElseAndIsFreedAtTheEnd) {
   standby_.reset();
   EXPECT_TRUE(scraper.closed_by_peer());
   settings.port = port;
-  EXPECT_TRUE(ManagementServer::start_metrics(settings, broker).has_value());
+  EXPECT_TRUE(ManagementServer::start_metrics(settings, of_metrics).has_value());
 }
 
 TEST_F(ClusterHttp, BothServersShakeHandsWithAClientOfTheTlsPort) {

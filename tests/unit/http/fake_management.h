@@ -448,7 +448,6 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   SettingLosses losses_by_removal(const std::string&, const std::string&) override { return {}; }
   SettingLosses losses_to_policy(const std::string&, const std::string&) override { return {}; }
   SettingNames settings_of(const std::string&, const std::string&) override { return {}; }
-  std::vector<RetryRuleInfo> older_protections(const Scope&) override { return {}; }
   Result<Protection, PeerError> plan_protection(const Login&, const ProtectRequest&) override {
     return Protection();
   }

@@ -20,7 +20,7 @@ class ManagementMore : public ManagementWorld {
  protected:
   ManagementMore() {
     broker.overview_info.version = "9.9.9";
-    settings.sample_interval_ms = 20;
+    watching.sample_interval_ms = 20;
   }
 };
 
@@ -391,7 +391,8 @@ TEST_F(ManagementMore, LogLinesAreReadFromWhereOneLeftOff) {
 
 TEST(OpenApi, DescribesEachRouteAndNoOther) {
   FakeManagement broker;
-  const http::ManagementApi api(broker, HttpSettings{});
+  monitor::Monitor monitor{broker};
+  const http::ManagementApi api(monitor, HttpSettings{});
   std::set<std::pair<http::Method, std::vector<std::string>>> seen;
   for (const http::Route& route : api.routes()) {
     const bool page = !route.text.starts_with("/api") && !route.text.starts_with("/metrics");
@@ -404,7 +405,8 @@ TEST(OpenApi, DescribesEachRouteAndNoOther) {
 
 TEST(Routes, EachChangeSaysHowItIsAudited) {
   FakeManagement broker;
-  const http::ManagementApi api(broker, HttpSettings{});
+  monitor::Monitor monitor{broker};
+  const http::ManagementApi api(monitor, HttpSettings{});
   std::set<std::string_view> gets{""};
   for (const http::Route& route : api.routes()) {
     if (route.method == http::kGet) gets.insert(route.text);

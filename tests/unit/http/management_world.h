@@ -3,10 +3,9 @@
 #include <gtest/gtest.h>
 
 #include <memory>
-#include <stdexcept>
 
 #include "fake_management.h"
-#include "tarrymq/http/management_server.h"
+#include "monitored_server.h"
 #include "test_client.h"
 
 namespace tarry::http_test {
@@ -20,6 +19,7 @@ class ManagementWorld : public ::testing::Test {
 
   FakeManagement broker;
   HttpSettings settings{{"127.0.0.1"}, 0};
+  monitor::MonitorSettings watching;
   struct {
     TestClient* operator->() {
       if (!connection) world.start();
@@ -31,13 +31,11 @@ class ManagementWorld : public ::testing::Test {
 
  private:
   void start() {
-    auto started = ManagementServer::start(settings, broker);
-    if (!started) throw std::runtime_error(started.error());
-    server_ = std::move(*started);
+    server_ = std::make_unique<MonitoredServer>(settings, broker, watching);
     client.connection = std::make_unique<TestClient>(server_->port());
   }
 
-  std::unique_ptr<ManagementServer> server_;
+  std::unique_ptr<MonitoredServer> server_;
 };
 
 }  // namespace tarry::http_test

@@ -90,9 +90,8 @@ TEST_F(ManyQueues, OtherRequestsAreAnsweredDuringAnExport) {
     began.set_value();
     may_end.get_future().wait();
   };
-  const auto started = ManagementServer::start(settings, broker);
-  ASSERT_TRUE(started);
-  const uint16_t port = (*started)->port();
+  const MonitoredServer server(settings, broker);
+  const uint16_t port = server.port();
   auto exported = std::async(
       std::launch::async, [&] { return TestClient(port).call("GET", "/api/definitions").status; });
   EXPECT_EQ(began.get_future().wait_for(std::chrono::seconds(20)), std::future_status::ready);

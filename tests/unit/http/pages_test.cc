@@ -5,6 +5,7 @@
 #include <set>
 
 #include "fake_management.h"
+#include "monitored_server.h"
 #include "tarrymq/http/management_server.h"
 #include "test_client.h"
 
@@ -14,9 +15,7 @@ namespace {
 class Pages : public ::testing::Test {
  protected:
   void SetUp() override {
-    auto started = ManagementServer::start({{"127.0.0.1"}, 0}, broker);
-    ASSERT_TRUE(started) << started.error();
-    server = std::move(*started);
+    server = std::make_unique<MonitoredServer>(HttpSettings{{"127.0.0.1"}, 0}, broker);
     client = std::make_unique<TestClient>(server->port());
   }
   /// As somebody who is not logged in.
@@ -24,7 +23,7 @@ class Pages : public ::testing::Test {
   static std::string place() { return "/assets/" + std::string(http::page_assets_version()) + "/"; }
 
   FakeManagement broker;
-  std::unique_ptr<ManagementServer> server;
+  std::unique_ptr<MonitoredServer> server;
   std::unique_ptr<TestClient> client;
 };
 

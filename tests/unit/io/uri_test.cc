@@ -8,8 +8,8 @@
 namespace tarry {
 namespace {
 
-constexpr UriForm kTypedUrl{"http", "http://host", 15672, 15672, "http", "usual", true};
-constexpr UriForm kTypedBroker{"amqp", "amqp://host", 5672, 5671, "", "usual", true};
+constexpr UriForm kTypedUrl{"http", "http://host", 15672, 15672, "http", "usual"};
+constexpr UriForm kTypedBroker{"amqp", "amqp://host", 5672, 5671, "", "usual"};
 
 std::string parts_of(std::string_view text, const UriForm& form) {
   const auto uri = Uri::parse(text, form);
@@ -95,14 +95,17 @@ TEST(Uri, ACommandFillsInWhatIsMissing) {
     EXPECT_EQ(parts_of(bad, kBrokerForm), "refused") << bad;
 }
 
-TEST(Uri, ACarelessFormTakesWhatOthersReadDifferently) {
+TEST(Uri, OnlyATypedUrlMayHaveAQuestionMarkInItsLogin) {
   EXPECT_EQ(parts_of("http://u:1?a#b%z%41%@h", kTypedUrl), "u 1?a#b%zA% h:15672 ");
   EXPECT_EQ(parts_of("http://u:1?a@h", kUrlForm), "- - u:1 ?a@h");
-  EXPECT_EQ(parts_of("amqp://fd00::1:2//a@b", kTypedBroker), "- - [fd00::1]:2 /a@b");
-  EXPECT_EQ(parts_of("amqp://fd00::1:2", kBrokerForm), "- - [fd00::1:2]:5672 ");
 }
 
-TEST(Uri, ALinkTakesNothingThatAnOlderReleaseRefuses) {
+TEST(Uri, WhatTheRfcForbidsIsEncodedAndAQueryStays) {
+  EXPECT_EQ(parts_of("https://kim@mail.example:p w[@h/a b/\xC3\xBC[0]/5%?c[]=1&d=%#x", kUrlForm),
+            "kim@mail.example p w[ h:443 tls /a%20b/%C3%BC%5B0%5D/5%25?c[]=1&d=%");
+}
+
+TEST(Uri, ALinkIsLocalOnlyWithoutAServer) {
   EXPECT_EQ(LinkUri::parse("amqp://kim@/a#b")->scheme, LinkUri::Scheme::local);
   EXPECT_EQ(LinkUri::parse("amqp://kim@/a#b")->vhost, "a#b");
   EXPECT_EQ(LinkUri::parse("amqp://u:p@h/a@b")->vhost, "a@b");

@@ -48,9 +48,9 @@ TEST(StoreFormat, DefinitionsOfAnotherFormatAreRefusedWithWordsAndLeftAlone) {
   // test.
   std::filesystem::remove(options.data_dir + "/inventory");
   const auto with_database = [&](auto act) {
-    rocksdb::DB* opened = nullptr;
+    std::conditional_t<(ROCKSDB_MAJOR >= 10), std::unique_ptr<rocksdb::DB>, rocksdb::DB*> opened{};
     ASSERT_TRUE(rocksdb::DB::Open({}, options.data_dir + "/definitions-and-index", &opened).ok());
-    const std::unique_ptr<rocksdb::DB> db(opened);
+    const std::unique_ptr<rocksdb::DB> db(std::move(opened));
     act(*db);
   };
   with_database([](rocksdb::DB& db) { ASSERT_TRUE(db.Put({}, "m/format", "2").ok()); });
