@@ -4,14 +4,12 @@
 #include <tuple>
 #include <utility>
 
-#include "queue/consumers/late_acks.h"
 #include "queue/jobs/cause_count.h"
 #include "queue/jobs/group_jobs.h"
 #include "queue/jobs/message_search.h"
 #include "queue/jobs/redriving.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/jobs/waiting_listing.h"
-#include "queue/queue_recovery.h"
 #include "queue/ready/length_limits.h"
 #include "queue/retries/given_messages.h"
 #include "queue/shard/queue_shard_impl.h"
@@ -91,10 +89,6 @@ void AwakeQueue::let_go() {
   jobs_.close();  // Jobs refer to parts that are destroyed before jobs_.
 }
 
-void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
-  recover_queue(parts(), backlog_, origins);
-}
-
 void AwakeQueue::start() {
   auto_deletion_.note_use();
   auto_deletion_.watch();
@@ -126,8 +120,7 @@ void AwakeQueue::settle_late(const LateAnswer& answer) {
   queue_.refresh_time();
   queue_.schedule();
   if (ids_) ids_->holders().note_late_answer(answer);
-  if (answer.kind == LateAnswer::Kind::ack)
-    acknowledge_late(parts(), made_withdrawals(), answer.delivery);
+  if (answer.kind == LateAnswer::Kind::ack) made_withdrawals().acknowledge_late(answer.delivery);
   retries_.end_reprieve(answer);
 }
 
@@ -339,10 +332,6 @@ void AwakeQueue::go_redrive(uint64_t id) {
 
 void AwakeQueue::cancel_redrive(uint64_t id) {
   if (Redriving* redriving = find_redrive(jobs_, id)) redriving->cancel();
-}
-
-bool AwakeQueue::finish_move(const Origin& origin, std::vector<QueueId> holders) {
-  return finish_interrupted_move(parts(), origin, std::move(holders));
 }
 
 void AwakeQueue::dead_letter_done(uint64_t token, DeadLetterResult result) {

@@ -1,6 +1,10 @@
 #include "queue/figure_publisher.h"
 
+#include <algorithm>
 #include <utility>
+
+#include "queue/flow/flow.h"
+#include "tarrymq/storage/failure_log.h"
 
 namespace tarry {
 namespace {
@@ -16,7 +20,101 @@ uint64_t activity_of(const QueueCounters& c, uint64_t messages, uint64_t consume
   return 1 + counted + (messages << 24) + (consumers << 48);
 }
 
+constexpr uint64_t kSurveyMs = 250;
+
+uint64_t time_or_zero(uint64_t ms) { return ms == UINT64_MAX ? 0 : ms; }
+
 }  // namespace
+
+void AgeSurvey::renew(const QueueParts& parts, uint64_t ready) {
+  QueueContext& queue = parts.queue;
+  if (queue.gone()) return;
+  const bool none_out = parts.settlement.unacked() == 0, empty = none_out && ready == 0;
+  const bool may_sleep =
+      none_out && parts.consumers.count() == 0 && parts.waiting.idle() && !queue.flow;
+  if (queue.now_ms() >= next_ms_ || may_sleep || (empty && shows_ages_)) {
+    shows_ages_ = !empty;
+    survey(parts);
+  } else if (!timer_.scheduled() && !empty) {
+    queue.schedule_at(timer_, next_ms_);
+  }
+  queue.figures().set(Figure::deliverable,
+                      queue.flow ? queue.flow->deliverable_with(outside_) : ready + outside_);
+}
+
+void AgeSurvey::note_feed_backlog(QueueContext& queue, uint64_t count, uint64_t since_ms) {
+  queue.figures().set(Figure::feed_backlog, count);
+  if (count == 0) queue.figures().set(Figure::feed_stalled_ms, 0);
+  feed_since_ms_ = count > 0 ? since_ms : UINT64_MAX;
+  next_ms_ = 0;
+  queue.schedule();
+}
+
+void AgeSurvey::survey(const QueueParts& parts) {
+  const QueueContext& queue = parts.queue;
+  QueueFigures& figures = queue.figures();
+  timer_.cancel();
+  next_ms_ = queue.now_ms() + kSurveyMs;
+  figures.set(Figure::ready_since_ms, time_or_zero(ready_since_ms(parts)));
+  const Consumers::Ages ages = parts.consumers.ages();
+  figures.set(Figure::unacked_since_ms, time_or_zero(ages.oldest_ms));
+  figures.set(Figure::buffered_since_ms, time_or_zero(ages.buffered_since_ms));
+  figures.set(Figure::busy_since_ms, time_or_zero(ages.busy_since_ms));
+  publish_work(queue, parts.settlement.take_work_done());
+  outside_ = idle() ? 0 : figures[Figure::feed_backlog];
+  if (parts.waiting.wait_for_consumers() && parts.waiting.companion())
+    outside_ += parts.waiting.companion()->histogram().below(queue.now_ms()).before;
+}
+
+uint64_t AgeSurvey::ready_since_ms(const QueueParts& parts) {
+  uint64_t oldest_ms = feed_since_ms_, packed = UINT64_MAX, ms = 0;
+  const auto see = [&](Fetch fetch) {
+    if (fetch == Fetch::pending) {  // The end of the read brings a turn.
+      next_ms_ = 0;
+      ms = parts.queue.figures()[Figure::ready_since_ms];
+    }
+    if (fetch != Fetch::none && ms != 0) oldest_ms = std::min(oldest_ms, ms);
+  };
+  for (Lane* lane : parts.lanes.all()) {
+    const FailureLog log(*lane->log);
+    if (lane->log->fresh_count() > 0) see(log.first_fresh_ms(ms));
+    const CameBack& back = lane->came_back();
+    for (const Place place : {Place::requeued, Place::paced}) {
+      if (const auto first = back.first(place)) see(log.published_ms(first->run.first, ms));
+    }
+    if (const auto due = back.first(Place::due); due && due->packed)
+      packed = std::min(packed, due->key());
+    if (const auto due = back.first(Place::due, kAnyPast, {ReadyRun::kByPosition + 1, 0}))
+      oldest_ms = std::min(oldest_ms, due->order);
+  }
+  // A packed retry has no due time, so it counts from when it became the first of them.
+  if (std::exchange(first_packed_, packed) != packed) first_packed_ms_ = parts.queue.now_ms();
+  return packed == UINT64_MAX ? oldest_ms : std::min(oldest_ms, first_packed_ms_);
+}
+
+/// The figures themselves keep what was learnt, because the queue may sleep.
+void AgeSurvey::publish_work(const QueueContext& queue, const WorkDone& done) {
+  constexpr int64_t kWeightOfPast = 7;              // in deliveries
+  constexpr uint64_t kLongWorkKeptMs = 90'000'000;  // 25 hours, so a daily job renews it.
+  QueueFigures& figures = queue.figures();
+  const uint64_t worked = queue.counts[Figure::worked];
+  // Before the first job has ended, only a deadline tells how long one may take.
+  if (worked == 0) figures.set(Figure::longest_work_ms, figures.job_deadline_ms / 2);
+  if (done.count == 0) return;
+  const auto past = std::min(static_cast<int64_t>(worked - done.count), kWeightOfPast);
+  const auto mean_ms = static_cast<int64_t>(done.work_ms / done.count);
+  const int64_t rest_ms = (static_cast<int64_t>(figures[Figure::work_time_ms]) - mean_ms) * past /
+                          (past + static_cast<int64_t>(done.count));
+  figures.set(Figure::work_time_ms, std::max<int64_t>(mean_ms + rest_ms, 1));
+
+  uint64_t longest_ms = past == 0 ? 0 : figures[Figure::longest_work_ms];
+  if (long_work_seen_ms_ == 0 || done.held_ms >= longest_ms / 2) {
+    long_work_seen_ms_ = queue.now_ms();
+  } else if (queue.now_ms() > long_work_seen_ms_ + kLongWorkKeptMs) {
+    longest_ms = 0;
+  }
+  figures.set(Figure::longest_work_ms, std::max(longest_ms, done.busy_ms));
+}
 
 void FigurePublisher::publish(const QueueParts& parts) {
   const QueueContext& queue = parts.queue;

@@ -1,7 +1,8 @@
-#include "queue/queue_recovery.h"
+// What a queue finds on the disk at startup.
 
 #include <algorithm>
 
+#include "queue/awake_queue.h"
 #include "queue/jobs/waiting_action.h"
 
 namespace tarry {
@@ -24,43 +25,45 @@ void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<Messa
 
 }  // namespace
 
-void recover_queue(const QueueParts& parts, Backlog& backlog,
-                   std::vector<std::pair<Origin, QueueId>>& origins) {
-  parts.queue.refresh_time();
-  backlog.begin_recovery();
-  for (uint16_t priority = 0; priority <= parts.queue.identity.max_priority; ++priority) {
+/// Opens a stored queue's logs at startup and hands their contents to the parts. For each move into
+/// the queue that may be unfinished, it adds the origin and the queue's id to `origins`.
+void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
+  queue_.refresh_time();
+  backlog_.begin_recovery();
+  for (uint16_t priority = 0; priority <= queue_.identity.max_priority; ++priority) {
     const auto number = static_cast<uint8_t>(priority);
-    auto log = parts.lanes.recover_log(
-        number, [&waiting = parts.waiting](const auto& park) { waiting.count_in_batch(park); },
-        [&](const RecoveredDying& dying) { parts.dead_letters.recover_held(number, dying); });
+    auto log = lanes_.recover_log(
+        number, [this](const auto& park) { waiting_.count_in_batch(park); },
+        [&](const RecoveredDying& dying) { dead_letters_.recover_held(number, dying); });
     if (!log) return;  // Store::unopened_log() says why, and the start is refused.
     for (const RecoveredOrigin& found : (*log)->recovered_origins())
-      origins.emplace_back(found.origin, parts.queue.id);
-    backlog.recover(**log);
-    recover_lane(parts, number, std::move(*log));
+      origins.emplace_back(found.origin, queue_.id);
+    backlog_.recover(**log);
+    recover_lane(parts(), number, std::move(*log));
   }
-  backlog.end_recovery();
+  backlog_.end_recovery();
 }
 
-bool finish_interrupted_move(const QueueParts& parts, const Origin& origin,
-                             std::vector<QueueId> holders) {
+/// Finishes a move out of this queue whose copy recovery has found in `holders`
+/// (docs/internals/crash-safety.md). Returns false if nothing is left to do for it.
+bool AwakeQueue::finish_move(const Origin& origin, std::vector<QueueId> holders) {
   const Position position{origin.segment, origin.ordinal, 0};
-  Lane* lane = parts.lanes.find_live(origin.lane, position);
-  if (parts.queue.gone() || !lane) return false;
-  parts.queue.refresh_time();
+  Lane* lane = lanes_.find_live(origin.lane, position);
+  if (queue_.gone() || !lane) return false;
+  queue_.refresh_time();
   // Recovery has found the message dying, fresh or waiting. It has to leave that place.
-  const auto logged = parts.dead_letters.claim_recovered(origin.lane, position);
+  const auto logged = dead_letters_.claim_recovered(origin.lane, position);
   if (!logged && !lane->take(position, origin.body_bytes)) {
     lane->log->take_back(position);
-    parts.waiting.mark_moving(origin.lane, position);
-    tidy_waiting(parts);
+    waiting_.mark_moving(origin.lane, position);
+    tidy_waiting(parts());
   }
   // A message of a delayed exchange also has no hops, but it may have several targets. A dead
   // letter keeps its hops when it leaves a trash.
-  if ((origin.sole && !parts.queue.serves_delayed_exchange()) || parts.queue.is_trash() ||
+  if ((origin.sole && !queue_.serves_delayed_exchange()) || queue_.is_trash() ||
       std::ranges::any_of(holders, is_trash_id))
-    return parts.jobs.resume_sole_move(origin, std::move(holders));
-  return parts.dead_letters.resume_move(*lane, position, logged, std::move(holders));
+    return jobs_.resume_sole_move(origin, std::move(holders));
+  return dead_letters_.resume_move(*lane, position, logged, std::move(holders));
 }
 
 }  // namespace tarry

@@ -5,7 +5,6 @@
 #include "queue/dead_letters/trash_trim.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/ready/length_limits.h"
-#include "queue/retries/delayed_exchange.h"
 #include "queue/shard/queue_shard_impl.h"
 
 namespace tarry {
@@ -20,7 +19,7 @@ void AwakeQueue::run_turn() {
   // 1. Finish what earlier turns and recovery have left.
   backlog_.begin_turn();
   work_.begin_turn(queue_.counts[Figure::published]);
-  if (queue_.serves_delayed_exchange()) park_delayed_messages(queue_, lanes_, waiting_);
+  if (queue_.serves_delayed_exchange()) waiting_.park_delayed_messages();
   retries_.begin_turn();
   settlement_.begin_turn();
   intake_.begin_turn();

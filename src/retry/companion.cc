@@ -21,6 +21,11 @@ uint64_t ask_at(uint64_t due_ms) { return due_ms > kAskAheadMs ? due_ms - kAskAh
 
 }  // namespace
 
+CompanionGate gate_of(StoreShard& store) {
+  return {[&store](Ticket ticket) { return store.passed(ticket); },
+          [&store](Task task) { store.when_durable(std::move(task)); }};
+}
+
 Companion::Companion(DueStore& store, Shard& shard, CompanionGate gate,
                      std::function<void()> on_due)
     : shard_(shard),

@@ -27,6 +27,28 @@ inline constexpr std::array kDeathReasons{DeathReason::rejected, DeathReason::ex
                                           DeathReason::max_age};
 
 /// Returns the name that x-death, the HTTP API and the metrics use.
-const char* death_reason_name(DeathReason reason);
+constexpr const char* death_reason_name(DeathReason reason) {
+  switch (reason) {
+    case DeathReason::rejected:
+      return "rejected";
+    case DeathReason::expired:
+      return "expired";
+    case DeathReason::maxlen:
+      return "maxlen";
+    case DeathReason::delivery_limit:
+      return "delivery_limit";
+    case DeathReason::max_age:
+      return "max_age";
+    case DeathReason::unused:
+      return "unroutable";
+    case DeathReason::purged:
+      return "purged";
+    case DeathReason::deleted:
+      return "deleted";
+    case DeathReason::duplicate:
+      return "duplicate";
+  }
+  return "unknown";
+}
 
 }  // namespace tarry

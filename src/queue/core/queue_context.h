@@ -106,7 +106,7 @@ class QueueContext {
   uint64_t own_expires_ms(const RecordView& record) const {
     return delayed_to_due_time(record.expires_ms(UINT64_MAX), record);
   }
-  /// Returns the time from which the message's TTL counts. It is in retries/ttl_start.cc.
+  /// Returns the time from which the message's TTL counts. It is in retries/due_time.cc.
   uint64_t ttl_start_ms(const RecordView& record) const;
   /// The queue does not say that it keeps jobs while some of them are not stored yet.
   void set_storing_backlog(bool storing);

@@ -4,9 +4,11 @@
 #include <array>
 #include <utility>
 
-#include "queue/flow/file_fields.h"
+#include "queue/core/json_field.h"
 #include "queue/flow/group_key.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/body.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 namespace {
@@ -15,6 +17,76 @@ constexpr size_t kRunsPrefetched = 32;
 constexpr uint64_t kBacklogBeyondCache = 2048;  // messages
 
 }  // namespace
+
+/// Reads the JSON fields of a group's key from a body that is in a file, one piece in each turn.
+/// It belongs to the queue's shard, and a read that is under way keeps it alive.
+class FileFields : public std::enable_shared_from_this<FileFields> {
+ public:
+  FileFields(std::shared_ptr<const FlowSettings> settings, uint64_t message, BodyFile& file);
+
+  uint64_t message() const { return message_; }
+  enum class Progress : uint8_t {
+    reading,  ///< A turn follows when the next piece is there.
+    failed,   ///< The next call tries again.
+    done,
+  };
+  Progress advance(QueueContext& queue);
+  /// Has one entry for each source of the kind `json`.
+  std::span<const JsonField> fields() const { return fields_; }
+
+ private:
+  void take(BodyFile::Read read);
+
+  const std::shared_ptr<const FlowSettings> settings_;  // The fields point to its paths.
+  const uint64_t message_;
+  const std::shared_ptr<BodyFile> file_;
+  std::vector<JsonField> fields_;
+  std::string failure_;
+  size_t offset_ = 0;
+  bool reading_ = false;
+};
+
+FileFields::FileFields(std::shared_ptr<const FlowSettings> settings, uint64_t message,
+                       BodyFile& file)
+    : settings_(std::move(settings)), message_(message), file_(file.shared_from_this()) {
+  for (const KeySource& source : *settings_->group_by) {
+    if (source.kind == KeySource::Kind::json) fields_.emplace_back(source.path);
+  }
+}
+
+FileFields::Progress FileFields::advance(QueueContext& queue) {
+  constexpr size_t kPieceBytes = size_t{64} << 10;
+  if (reading_) return Progress::reading;
+  if (!failure_.empty()) {
+    thread_local ThrottledLog log("queue");
+    log.warn(queue.label(" cannot read the key of a message, and tries again: ") +
+                 std::exchange(failure_, {}),
+             queue.identity.vhost);
+    return Progress::failed;
+  }
+  if (offset_ == file_->size() || std::ranges::all_of(fields_, &JsonField::done))
+    return Progress::done;
+  reading_ = true;
+  file_->read(queue.shard, offset_, std::min(kPieceBytes, file_->size() - offset_),
+              [self = shared_from_this(),
+               wake = queue.while_alive([&queue] { queue.schedule(); })](BodyFile::Read read) {
+                self->take(std::move(read));
+                wake();
+              });
+  return Progress::reading;
+}
+
+void FileFields::take(BodyFile::Read read) {
+  reading_ = false;
+  if (read.damaged) {
+    offset_ = file_->size();  // The message cannot be delivered, so its key does not matter.
+  } else if (!read.failure.empty()) {
+    failure_ = std::move(read.failure);
+  } else {
+    offset_ += read.bytes.size();
+    for (JsonField& field : fields_) field.read(read.bytes);
+  }
+}
 
 Groups::Groups(QueueContext& queue, Lanes& lanes, WorkShare& work, const Breaker& queue_breaker)
     : queue_(queue),

@@ -3,9 +3,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/flow/flow.h"
 #include "queue/index/message_cells.h"
 #include "queue/jobs/waiting_action.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/runtime/throttled_log.h"
 
 namespace tarry {
 
@@ -19,6 +21,23 @@ bool Withdrawals::withdraw(uint64_t message, uint32_t body_bytes, bool after_bar
     ++unasked_;
   }
   return taken || parts_.retries.is_undecided(lane.number, position);
+}
+
+void Withdrawals::acknowledge_late(const SettleRun& delivery) {
+  QueueContext& queue = parts_.queue;
+  queue.counts.add(Figure::acked);
+  queue.counts.add(Figure::acked_manually);
+  thread_local ThrottledLog log("queue");
+  log.warn(queue.label() +
+               " has a job that was acknowledged after its deadline, and so may have run twice; "
+               "raise the deadline, or let the worker extend it",
+           queue.identity.vhost);
+  const Position& position = delivery.run.first;
+  const Lane* lane = parts_.lanes.find_live(delivery.lane, position);
+  if (!lane || lane->log->state_of(position) == RecordState::ended) return;
+  const uint64_t message = message_id(delivery.lane, position);
+  if (queue.flow) queue.flow->note_late_success(message);
+  withdraw(message, static_cast<uint32_t>(delivery.body_bytes), false);
 }
 
 bool Withdrawals::take_out(Lane& lane, const Position& position, uint32_t body_bytes) const {

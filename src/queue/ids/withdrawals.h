@@ -24,6 +24,9 @@ class Withdrawals {
   /// The message must be live. With `after_barrier`, it stays in the log until all that the queue
   /// has appended is durable (job-spec 12). Returns false if a consumer or a move has it.
   bool withdraw(uint64_t message, uint32_t body_bytes, bool after_barrier);
+  /// Counts the acknowledgement of an overdue delivery, and ends its message if that is still live
+  /// (job-spec 24). A log never uses a position twice, so no other message can be there.
+  void acknowledge_late(const SettleRun& delivery);
   /// Call this right before Answers::ask_barrier().
   void end_turn();
   bool all_stored() const { return unstored_.empty(); }

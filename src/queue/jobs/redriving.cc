@@ -4,11 +4,12 @@
 
 #include "queue/dead_letters/dead_letter.h"
 #include "queue/dead_letters/removed_letter.h"
-#include "queue/failures/earlier_death.h"
 #include "queue/jobs/message_match.h"
 #include "tarrymq/amqp/delay.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/amqp/table_view.h"
 #include "tarrymq/amqp/table_writer.h"
 #include "tarrymq/queue/trash.h"
 
@@ -23,6 +24,41 @@ constexpr uint64_t kFlyingBytesMax = 4 << 20;
 
 std::string messages_text(uint64_t count) {
   return std::to_string(count) + (count == 1 ? " message" : " messages");
+}
+
+/// What a message in a trash was before, if it had come to the trash's queue as the dead letter of
+/// another one. It leaves the trash as that again (retry-spec 50). It borrows from the headers.
+struct EarlierDeath {
+  LastDeath death;
+  ByteSpan history;  // the elements of x-death, without the death in the trash's queue
+
+  void restore(TableWriter& headers) const;
+};
+
+std::optional<EarlierDeath> earlier_death(ByteSpan headers, RouteParts route,
+                                          std::string_view queue) {
+  ByteSpan history = deaths_in(headers);
+  const LastDeath newest = newest_death(history, route);
+  if (FieldView entry; newest.queue == queue && ArrayReader(history).next(entry)) {
+    const auto count = find_field(entry.value, "count");
+    if (!count || field_integer(*count) != 1) return std::nullopt;
+    history = {entry.value.data() + entry.value.size(), history.data() + history.size()};
+  }
+  const LastDeath earlier = newest_death(history, route);
+  // A message that has come by way of a wait queue and then failed here was at work.
+  const bool was_at_work = is_consumers_doing(newest.reason) && !is_consumers_doing(earlier.reason);
+  // The way through the trash must not make a publisher's claim credible (retry-spec 52).
+  if (earlier.queue.empty() || was_at_work || names_queue(history, queue) ||
+      !origin_note_allows(headers, earlier.queue))
+    return std::nullopt;
+  return EarlierDeath{earlier, history};
+}
+
+void EarlierDeath::restore(TableWriter& headers) const {
+  headers.set({"x-death", 'A', history});
+  headers.set_text("x-last-death-reason", death.reason);
+  headers.set_text("x-last-death-queue", death.queue);
+  headers.set_text("x-last-death-exchange", death.exchange);
 }
 
 }  // namespace

@@ -96,4 +96,11 @@ DueTime due_time_of(const QueueContext& queue, ByteSpan header) {
   return {day.to_broker_ms(time_of_day_ms), day.ahead_ms};
 }
 
+uint64_t QueueContext::ttl_start_ms(const RecordView& record) const {
+  if (!ttl_starts_when_due_) return record.published_ms;
+  const DueTime due = due_time_of(*this, record.header);
+  // A time that cannot be read may be any, so no TTL ends the halted job.
+  return std::max(record.published_ms, due.error.empty() ? due.ms : kDueTimeMsMax);
+}
+
 }  // namespace tarry

@@ -5,6 +5,7 @@
 
 #include "queue/ready/length_limits.h"
 #include "queue/shard/queue_shard_impl.h"
+#include "tarrymq/amqp/delay.h"
 #include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/throttled_log.h"
@@ -95,6 +96,33 @@ Companion& WaitingMessages::made_companion() {
 void WaitingMessages::park(const DueEntry& entry, uint32_t count) {
   if (!queue_.identity.durable) return made_companion().park_at_once(entry, count);
   made_companion().park(entry, queue_.store.ticket(), count);
+}
+
+void WaitingMessages::park_delayed_messages() {
+  // The log keeps the records that it has lent until the end of the turn.
+  constexpr size_t kCountPerTurn = 4096;
+  constexpr uint64_t kBytesPerTurn = uint64_t{4} << 20;
+  Lane* lane = lanes_.find(0);
+  if (!lane) return;
+  uint64_t bytes = 0;
+  for (size_t n = 0; lane->log->fresh_count() > 0; ++n) {
+    if (n == kCountPerTurn || bytes > kBytesPerTurn) return queue_.schedule();
+    Fetched fetched;
+    if (lane->log->peek(fetched) != Fetch::ok) return;  // The log asks for a turn after the read.
+    lane->log->take();
+    const RecordView& record = fetched.record;
+    bytes += record.header.size() + record.body.size();
+    const auto properties = PropertiesView::parse(record.header);
+    const uint64_t delay_ms = properties ? delay_of(*properties).ms : 0;
+    DueEntry entry{
+        .position = fetched.position,
+        .delay_ms = static_cast<uint32_t>(std::min<uint64_t>(delay_ms, UINT32_MAX)),
+        .body_bytes = static_cast<uint32_t>(std::min<size_t>(record.body.size(), UINT32_MAX)),
+        .lane = lane->number};
+    set_wait(entry, delayed_until(record.published_ms, delay_ms));
+    lane->log->park(entry.position, {entry.due_ms, record.published_ms, 0, entry.delay_ms, {}});
+    park_at_once(entry);
+  }
 }
 
 void WaitingMessages::purge() {

@@ -61,6 +61,11 @@ class WaitingMessages {
     note_expiry(first_expiry_ms_);
     made_companion().park_at_once(entry);
   }
+  /// Takes the fresh messages of a delayed exchange's holding queue, and parks each until its
+  /// x-delay is over. After a crash, that includes the messages that were stored but not yet
+  /// parked. They later leave through the dead-letter stage, so that a crash neither loses nor
+  /// doubles them.
+  void park_delayed_messages();
   /// Call this for each new waiting message that may expire. 0 means that the time is unknown.
   void note_expiry(uint64_t expires_ms) {
     first_expiry_ms_ = std::min(first_expiry_ms_, expires_ms);

@@ -2,10 +2,13 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/jobs/message_match.h"
 #include "queue/stream/feed.h"
-#include "queue/stream/page_reading.h"
 #include "queue/stream/replay.h"
 #include "queue/stream/stream_actor.h"
+#include "tarrymq/amqp/origin_note.h"
+#include "tarrymq/amqp/route.h"
+#include "tarrymq/queue/stream_page.h"
 
 namespace tarry {
 namespace {
@@ -18,6 +21,89 @@ std::shared_ptr<StreamJob>* find_job(std::vector<std::shared_ptr<StreamJob>>& jo
     return job != nullptr && is_it(*job);
   });
   return found == jobs.end() ? nullptr : &*found;
+}
+
+constexpr uint64_t kPageSearchMs = 1000;
+
+/// Answers a StreamQuery from the messages that the stream had when it was asked.
+class PageReading final : public StreamJob {
+ public:
+  PageReading(StreamParts& parts, StreamQuery query, std::function<void(StreamPage)> done);
+
+  bool step() override;
+  void stream_gone() override { fail(parts_.queue.gone_error()); }
+
+ private:
+  void add(const StreamRecord& found);
+  bool fail(PeerError error);
+
+  const StreamQuery query_;
+  const std::function<void(StreamPage)> done_;
+  const uint64_t end_, deadline_ms_;
+  StreamCursor cursor_;
+  MessageFacts facts_{parts_.queue};
+  StreamPage page_;
+  uint64_t bytes_ = 0;
+  bool has_read_ = false;
+};
+
+PageReading::PageReading(StreamParts& parts, StreamQuery query,
+                         std::function<void(StreamPage)> done)
+    : StreamJob(parts),
+      query_(std::move(query)),
+      done_(std::move(done)),
+      end_(parts.contents.log().next_offset()),
+      deadline_ms_(parts.queue.shard.now().floor_ms() + kPageSearchMs),
+      cursor_(parts.contents.cursor_at(query_.from)) {}
+
+bool PageReading::step() {
+  StreamRecord found;
+  Fetch fetch = Fetch::ok;
+  while (page_.messages.size() < query_.count && bytes_ < kWaitingPayloadBytesMax &&
+         (fetch = read(cursor_, end_, found)) == Fetch::ok) {
+    has_read_ = true;
+    facts_.describe_stored(found);
+    if (id_matches(query_.filter, parts_.queue.id, 0, position_for(found.offset)) &&
+        facts_match(query_.filter, parts_.queue, facts_))
+      add(found);
+  }
+  if (fetch == Fetch::pending) {
+    if (auto error = parts_.contents.read_error()) return fail(std::move(*error));
+    // Until it has read something, the cursor of a time does not say where the next page begins.
+    const bool may_end = has_read_ || cursor_.offset >= parts_.contents.readable_end();
+    if (!may_end || parts_.queue.now_ms() < deadline_ms_) {
+      parts_.queue.watch_disk();
+      return false;
+    }
+  }
+  page_.next_offset = cursor_.offset;
+  page_.at_end = parts_.contents.log().count_from(cursor_.offset) == 0;
+  done_(std::move(page_));
+  return true;
+}
+
+void PageReading::add(const StreamRecord& found) {
+  const RecordView& record = found.record;
+  const RouteParts route = split_route(record.route);
+  StreamMessage& message = page_.messages.emplace_back();
+  message.offset = found.offset;
+  message.stored_ms = record.published_ms;
+  message.exchange = route.exchange;
+  message.routing_key = route.routing_key;
+  message.header = as_text(without_hidden_headers(record.header));
+  message.last_error = facts_.error;
+  message.body_bytes = record.body.size();
+  const uint64_t shown =
+      std::min({query_.payload_bytes, message.body_bytes, kWaitingPayloadBytesMax});
+  message.body = as_text(record.body.bytes()).substr(0, shown);
+  message.body.resize(shown);
+  if (record.body.in_file() && shown > 0) message.body_file = record.body.file().shared_from_this();
+  bytes_ += sizeof message + record.header.size() + shown;
+}
+
+bool PageReading::fail(PeerError error) {
+  done_({.messages = {}, .error = std::move(error)});
+  return true;
 }
 
 }  // namespace

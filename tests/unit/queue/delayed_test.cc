@@ -1,4 +1,4 @@
-// The holding queue of an x-delayed-message exchange (queue/retries/delayed_exchange.cc), and
+// The holding queue of an x-delayed-message exchange (queue/retries/waiting_messages.cc), and
 // deduplication.
 #include <gtest/gtest.h>
 
