@@ -31,7 +31,7 @@ struct RedrivePlan {
   bool has_faults = false;  // Some are from a framework. The text then begins with a zero.
   bool covers(uint8_t lane, const Position& position) const;
   /// The text is "matched;" and then "lane-segment-ordinal;" for each position, in hexadecimal. A
-  /// lane's first position is `last`. The others are its gaps, which older releases ignore.
+  /// lane's first position is `last`. The others are its gaps.
   std::string text() const;
   static std::optional<RedrivePlan> parse(const std::string& text);
 };

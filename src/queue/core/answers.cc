@@ -49,16 +49,7 @@ void send_note(QueueShard& home, Requester to, RemoteBatch::Note what, ConsumerI
                uint32_t count) {
   if (RemoteBatch* batch = home.impl().addresses.batch_for(to))
     return batch->note(to.connection, what, consumer, count);
-  DeliverySink* sink = home.find_sink(to.connection);
-  if (!sink) return;
-  switch (what) {
-    case RemoteBatch::Note::cancelled:
-      return sink->on_cancelled(consumer);
-    case RemoteBatch::Note::credit_wanted:
-      return sink->on_credit_wanted(consumer);
-    case RemoteBatch::Note::credit_returned:
-      return sink->on_credit_returned(consumer, count);
-  }
+  if (DeliverySink* sink = home.find_sink(to.connection)) pass_note(*sink, what, consumer, count);
 }
 
 void Answers::stop_convoy(uint32_t convoy, Verdict verdict) {

@@ -32,8 +32,6 @@ class Flow {
     return has_groups() && (settings().takes_turns || breaker_.is_open() ||
                             (groups_ && groups_->turns().may_hold_some()));
   }
-  /// Returns true if a message with a key halts when its consumer sends it to its death.
-  bool halts() const { return settings().group_order == GroupOrder::strict; }
   /// Returns true while any breaker is open.
   bool probes() const {
     return breaker_.is_open() || (groups_ && groups_->turns().counts().breakers_open > 0);

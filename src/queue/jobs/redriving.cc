@@ -104,11 +104,8 @@ bool Redriving::step() {
         break;
       case State::last_barrier:
         if (!durable_) return false;
-        state_ = State::done;
         conclude();
         events_.ended(end_, reason_);
-        return true;
-      case State::done:
         return true;
     }
   }
@@ -157,8 +154,7 @@ void Redriving::cancel() {
 }
 
 void Redriving::stop(RedriveEnd how, std::string reason) {
-  const bool all_sent =
-      state_ == State::last_moves || state_ == State::last_barrier || state_ == State::done;
+  const bool all_sent = state_ == State::last_moves || state_ == State::last_barrier;
   // A message that is still on its way may be refused after the last one was sent.
   const bool refused_late =
       state_ == State::last_moves && end_ == RedriveEnd::completed && how == RedriveEnd::stopped;
@@ -257,7 +253,7 @@ bool Redriving::match(const Candidate& candidate) {
     return false;
   if (!order_.discard && leaves_duplicates(queue_, candidate.lane->number, order_.filter))
     return false;
-  // The plan of an older release has not counted any faults, whatever its filter.
+  // A plan that has counted no faults takes none, whatever its filter.
   facts_.describe_ready(*candidate.lane, candidate.fetched, !has_plan() || plan_.has_faults);
   FaultsLeft left = faults_left_;
   if (facts_.fault) {

@@ -30,7 +30,7 @@ class Redriving final : public QueueJob {
   void cancel();
 
  private:
-  enum class State : uint8_t { find, planned, first_barrier, move, last_moves, last_barrier, done };
+  enum class State : uint8_t { find, planned, first_barrier, move, last_moves, last_barrier };
   /// Ready messages before a lane's cursor. `due_ms` is that of a returned retry, and 0 otherwise.
   struct Candidate {
     Lane* lane = nullptr;

@@ -117,8 +117,6 @@ bool WaitingListing::advance() {
         if (!read_some()) return false;
         finish();
         return true;
-      case State::done:
-        return true;
     }
   }
 }
@@ -218,7 +216,6 @@ void WaitingListing::show(const DueFound& found, const Fetched& fetched, Lane& l
 }
 
 void WaitingListing::finish() {
-  state_ = State::done;
   if (!whole_) page_.error = unreadable_waiting_error();
   if (parts_.waiting.companion() && !query_.from) {
     page_.next_due_ms = parts_.waiting.companion()->next_due_ms();

@@ -36,7 +36,7 @@ class WaitingListing final : public QueueJob {
   bool holds_scan() const override { return state_ == State::scanning; }
 
  private:
-  enum class State : uint8_t { start, tidy, barrier, count, place, scanning, pick, read, done };
+  enum class State : uint8_t { start, tidy, barrier, count, place, scanning, pick, read };
   bool advance();
   void scan(DueKey from, uint64_t skip, uint64_t count);
   void scan_part(DueKey from, uint64_t skip, uint64_t count);

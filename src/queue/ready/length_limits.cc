@@ -7,13 +7,6 @@
 namespace tarry {
 namespace {
 
-bool exceeds_limits(const QueueSettings& settings, const Lanes& lanes, uint64_t more,
-                    uint64_t more_bytes) {
-  return (settings.max_length && lanes.unpaced() + more > *settings.max_length) ||
-         (settings.max_length_bytes &&
-          lanes.unpaced_bytes() + more_bytes > *settings.max_length_bytes);
-}
-
 /// Only its record tells the size of a packed message. Returns false while that is being read.
 bool kill_came_back(Lane& lane, const ReadyRun& victim, DeadLetterStage& dead_letters) {
   Fetched fetched;
@@ -48,12 +41,14 @@ bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
 
 bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes,
                     uint64_t count) {
-  return exceeds_limits(settings, lanes, count, body_bytes);
+  return (settings.max_length && lanes.unpaced() + count > *settings.max_length) ||
+         (settings.max_length_bytes &&
+          lanes.unpaced_bytes() + body_bytes > *settings.max_length_bytes);
 }
 
 void drop_overflow(QueueContext& queue, Lanes& lanes, WorkShare& work,
                    DeadLetterStage& dead_letters) {
-  while (exceeds_limits(queue.settings(), lanes, 0, 0)) {
+  while (would_overflow(queue.settings(), lanes, 0, 0)) {
     const uint64_t bytes_before = lanes.unpaced_bytes();
     if (!dead_letters.has_room()) {
       const uint64_t count = work.take_arrivals();

@@ -17,7 +17,7 @@ namespace tarry {
 class ClockWatch {
  public:
   /// The mark of a job that follows no clock, because an operator or an import has chosen its time.
-  /// Releases without marks gave every planned job this delay.
+  /// A planned job that was stored without a mark has this delay too.
   static constexpr uint32_t kNoMark = 1000;
 
   explicit ClockWatch(QueueContext& queue) : queue_(queue) {}

@@ -306,16 +306,8 @@ void RemoteBatch::run(Reply& entry) {
 }
 
 void RemoteBatch::run(Told& entry) {
-  DeliverySink* sink = target_->find_sink(entry.to);
-  if (!sink) return;
-  switch (entry.what) {
-    case Note::cancelled:
-      return sink->on_cancelled(entry.consumer);
-    case Note::credit_wanted:
-      return sink->on_credit_wanted(entry.consumer);
-    case Note::credit_returned:
-      return sink->on_credit_returned(entry.consumer, entry.count);
-  }
+  if (DeliverySink* sink = target_->find_sink(entry.to))
+    pass_note(*sink, entry.what, entry.consumer, entry.count);
 }
 
 void RemoteBatch::run(Taken& entry) { target_->impl().gate.taken(entry.bytes); }
@@ -374,6 +366,17 @@ void send_batch(std::unique_ptr<RemoteBatch> batch) {
     owned->run();
     owned->target().impl().batches.give_back(std::move(owned));  // NOLINT(bugprone-use-after-move)
   });
+}
+
+void pass_note(DeliverySink& sink, RemoteBatch::Note what, ConsumerId consumer, uint32_t count) {
+  switch (what) {
+    case RemoteBatch::Note::cancelled:
+      return sink.on_cancelled(consumer);
+    case RemoteBatch::Note::credit_wanted:
+      return sink.on_credit_wanted(consumer);
+    case RemoteBatch::Note::credit_returned:
+      return sink.on_credit_returned(consumer, count);
+  }
 }
 
 void append_runs(std::vector<SettleRun>& out, ConsumerId consumer,

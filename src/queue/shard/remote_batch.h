@@ -216,6 +216,8 @@ class RemoteBatches final : public TurnHook {
 /// Sends a batch on its way now, from any thread.
 void send_batch(std::unique_ptr<RemoteBatch> batch);
 
+void pass_note(DeliverySink& sink, RemoteBatch::Note what, ConsumerId consumer, uint32_t count);
+
 /// Deliveries as the runs that settle them.
 void append_runs(std::vector<SettleRun>& out, ConsumerId consumer, std::span<const Delivery> batch);
 

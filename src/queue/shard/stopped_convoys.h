@@ -10,7 +10,7 @@
 
 namespace tarry {
 
-/// Remembers which convoys (tarrymq/runtime/convoy.h) the queues of one shard have refused. An
+/// Remembers which convoys (tarrymq/queue/convoy.h) the queues of one shard have refused. An
 /// entry is needed only until the sender has heard of the refusal, so the oldest ones make room.
 class StoppedConvoys {
  public:

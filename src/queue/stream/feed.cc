@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "queue/failures/message_facts.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/table_view.h"
 
@@ -13,10 +14,8 @@ constexpr uint64_t kFeedRetryMs = 1000, kNeedMs = 250;
 
 std::set<std::string_view> queues_of_deaths(const PropertiesView& properties) {
   std::set<std::string_view> queues;
-  const auto deaths = find_field(properties.headers, "x-death");
-  FieldView death;
-  for (ArrayReader all(deaths && deaths->type == 'A' ? deaths->value : ByteSpan());
-       all.next(death);) {
+  ArrayReader deaths(deaths_in(properties.headers));
+  for (FieldView death; deaths.next(death);) {
     const auto name = death.type == 'F' ? find_field(death.value, "queue") : std::nullopt;
     if (name) queues.insert(as_text(name->value));
   }

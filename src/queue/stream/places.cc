@@ -54,7 +54,7 @@ void StreamPlaces::recover(std::vector<StreamPlace> stored) {
   // After a crash, the log itself takes a damaged end for one that was never durable.
   const bool has_lost = log.may_have_lost_records() || log.next_offset() < had_end;
   log.skip_to(stored_end_);
-  // Older releases ignored the initial offset, and what they have numbered goes on without a gap.
+  // A stream that has numbered messages goes on without a gap, even below its initial offset.
   if (log.next_offset() == 0) log.skip_to(queue_.identity.initial_offset);
   if (has_lost) {
     log.skip_to((log.next_offset() / kOffsetJump + 2) * kOffsetJump);
