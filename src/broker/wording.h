@@ -2,9 +2,11 @@
 
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/runtime/result.h"
 
 namespace tarry {
 
@@ -59,5 +61,12 @@ PeerError inequivalent_argument(std::string_view arg, const std::string& whose,
 PeerError inequivalent_flag(std::string_view flag, const std::string& whose, bool received);
 /// `invalid arg 'x-expires' for queue 'q' in vhost '/': ...`.
 PeerError invalid_argument(std::string_view arg, const std::string& whose, std::string_view fault);
+
+/// A good answer that holds an integer or a boolean, from which Result cannot be made without
+/// saying so: an error could be made of one, too.
+template <class T>
+Result<T, PeerError> success(T value) {
+  return Result<T, PeerError>(kAsValue, std::move(value));
+}
 
 }  // namespace tarry

@@ -16,7 +16,6 @@
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
-#include "broker/registry/meant_names.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"

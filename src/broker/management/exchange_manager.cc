@@ -1,18 +1,32 @@
 #include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <list>
+#include <map>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
 
-#include "broker/management/binding_finder.h"
+#include <absl/strings/ascii.h>
+#include <fmt/core.h>
+#include <openssl/evp.h>
+
+#include "broker/core.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/registry/in_force.h"
-#include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/exchanges.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/session/publish_checks.h"
 #include "tarrymq/storage/store.h"
 
@@ -57,6 +71,139 @@ ExchangeInfo default_exchange(const Vhost& vhost) {
   ExchangeInfo info{vhost.name, "", "direct", true, false, false, {}, "", {}};
   copy_exchange_figures(*vhost.default_exchange, info);
   return info;
+}
+
+constexpr size_t kBindingsPerIndexedSlice = 16, kIndexedPairsMax = 4;
+
+/// Encodes a routing key for a path as RabbitMQ does. A space becomes "+", and "~" is encoded
+/// because it separates the key from the hash of the arguments.
+std::string encoded_routing_key(std::string_view key) {
+  const bool dots = key == "." || key == "..";  // HTTP clients would remove them from a path
+  std::string out;
+  out.reserve(key.size());
+  for (const char c : key) {
+    const auto byte = static_cast<unsigned char>(c);
+    const bool plain = absl::ascii_isalnum(byte) || c == '-' || c == '_' || (c == '.' && !dots);
+    if (plain || c == ' ')
+      out.push_back(plain ? c : '+');
+    else
+      out += fmt::format("%{:02X}", byte);
+  }
+  return out;
+}
+
+/// Names a binding among those of its pair, as RabbitMQ does: the percent-encoded routing key, and
+/// a hash of the arguments if there are any. With neither, the name is "~".
+std::string properties_key_of(std::string_view routing_key, const FieldTable& arguments) {
+  if (arguments.empty()) return routing_key.empty() ? "~" : encoded_routing_key(routing_key);
+  std::string encoded = arguments.encode();
+  unsigned char sum[EVP_MAX_MD_SIZE];
+  unsigned size = 0;
+  EVP_Digest(encoded.data(), encoded.size(), sum, &size, EVP_sha256(), nullptr);
+  return encoded_routing_key(routing_key) + "~" +
+         base64url_encode({reinterpret_cast<const char*>(sum), 15});
+}
+
+/// Finds a binding by the hash of its arguments. An exchange does not know these hashes, and all
+/// bindings of a headers exchange may have the same routing key. The finder therefore indexes the
+/// large pairs of exchange and destination that it was last asked about. Any thread may use it.
+class BindingFinder {
+ public:
+  explicit BindingFinder(const Core& core) : core_(core) {}
+
+  /// All of `ends` must have values.
+  std::optional<BindingInfo> find(const std::string& vhost, const BindingEnds& ends);
+
+ private:
+  struct Pair {
+    std::weak_ptr<ExchangeFigures> exchange;  // They tell it from others with the same name.
+    Destination destination;
+    uint64_t indexed_until = 0;
+    /// For the hash of each properties_key, where the slice of the listing begins that has it.
+    std::map<size_t, uint64_t> slices{};
+  };
+
+  Pair& pair_of(const Exchange& exchange, const Destination& destination);
+  static const Exchange* index_new_bindings(RegistryReader& reader, const Vhost& vhost,
+                                            const std::string& source, Pair& pair);
+
+  const Core& core_;
+  std::mutex mutex_;                // It is taken before the registry's lock.
+  std::list<Pair> pairs_, unused_;  // The latest comes first. Unused ones are freed under no lock.
+};
+
+BindingFinder::Pair& BindingFinder::pair_of(const Exchange& exchange,
+                                            const Destination& destination) {
+  const auto known = std::ranges::find_if(pairs_, [&](const Pair& pair) {
+    return pair.exchange.lock() == exchange.figures() && pair.destination == destination;
+  });
+  if (known != pairs_.end()) {
+    // The index keeps bindings that were removed, so it starts anew when most of it is stale.
+    const bool stale = known->slices.size() > 2 * exchange.binding_count();
+    std::list<Pair>& to = stale ? unused_ : pairs_;
+    to.splice(to.begin(), pairs_, known);
+    if (!stale) return pairs_.front();
+  }
+  if (pairs_.size() == kIndexedPairsMax)
+    unused_.splice(unused_.begin(), pairs_, std::prev(pairs_.end()));
+  return pairs_.emplace_front(Pair{exchange.figures(), destination});
+}
+
+/// Returns the exchange, or null if it was deleted meanwhile.
+const Exchange* BindingFinder::index_new_bindings(RegistryReader& reader, const Vhost& vhost,
+                                                  const std::string& source, Pair& pair) {
+  BindingCursor cursor{.next = pair.indexed_until};
+  while (true) {
+    const Exchange* exchange = vhost.find_exchange(source);
+    if (exchange == nullptr || exchange->figures() != pair.exchange.lock()) return nullptr;
+    if (cursor.done) {
+      pair.indexed_until = std::max(pair.indexed_until, cursor.end);
+      return exchange;
+    }
+    const uint64_t begin = cursor.next;
+    for (const Binding& binding :
+         exchange->bindings_to(pair.destination, cursor, kBindingsPerIndexedSlice)) {
+      const std::string key = properties_key_of(binding.key, binding.arguments);
+      pair.slices[std::hash<std::string>()(key)] = begin;
+    }
+    reader.count(kBindingsPerIndexedSlice);
+  }
+}
+
+std::optional<BindingInfo> BindingFinder::find(const std::string& vhost_name,
+                                               const BindingEnds& ends) {
+  const std::string source = without_line_ends(ends.source.value());
+  const std::string wanted =
+      encoded_routing_key(ends.routing_key.value()) + "~" + ends.arguments_hash.value();
+  const std::lock_guard lock(mutex_);
+  unused_.clear();
+  pairs_.remove_if([](const Pair& pair) { return pair.exchange.expired(); });
+  RegistryReader reader(core_);
+  const auto vhost = core_.registry.find_vhost(vhost_name);
+  const Exchange* exchange = vhost ? vhost->find_exchange(source) : nullptr;
+  if (exchange == nullptr) return std::nullopt;
+  const std::string name = ends.destination_is_queue ? meant_queue(*vhost, ends.destination.value())
+                                                     : without_line_ends(ends.destination.value());
+  const auto to = vhost->find_destination(name, ends.destination_is_queue);
+  if (!to) return std::nullopt;
+  BindingCursor cursor;
+  std::vector<Binding> slice = exchange->bindings_to(*to, cursor, kBindingsPerIndexedSlice);
+  if (!cursor.done) {
+    Pair& pair = pair_of(*exchange, *to);
+    exchange = index_new_bindings(reader, *vhost, source, pair);
+    const uint64_t* begin = find_in(pair.slices, std::hash<std::string>()(wanted));
+    if (exchange == nullptr || begin == nullptr) return std::nullopt;
+    cursor = {.next = *begin};
+    slice = exchange->bindings_to(*to, cursor, kBindingsPerIndexedSlice);
+  }
+  for (Binding& binding : slice) {
+    if (properties_key_of(binding.key, binding.arguments) != wanted) continue;
+    return BindingInfo{vhost_name,     source,
+                       name,           std::move(binding.key),
+                       to->is_queue(), std::move(binding.arguments),
+                       wanted};
+  }
+  return std::nullopt;
 }
 
 /// Lists the bindings of one vhost. It leaves their properties_key empty, because the hash in it
@@ -162,7 +309,7 @@ FieldTable arguments_when_bound(const Registry& registry, const std::string& vho
   const auto vhost = registry.find_vhost(vhost_name);
   const Exchange* source = vhost ? vhost->find_exchange(spec.source) : nullptr;
   const auto to = source != nullptr
-                      ? destination_in(*vhost, spec.destination, spec.destination_is_queue)
+                      ? vhost->find_destination(spec.destination, spec.destination_is_queue)
                       : std::nullopt;
   if (!to) return spec.arguments;
   return source->bound_arguments(*to, spec.routing_key, spec.arguments).value_or(spec.arguments);
@@ -174,7 +321,7 @@ bool has_binding_with_key(const Registry& registry, const std::string& vhost_nam
   const std::shared_lock lock(registry.mutex);
   const auto vhost = registry.find_vhost(vhost_name);
   const auto to =
-      vhost ? destination_in(*vhost, spec.destination, spec.destination_is_queue) : std::nullopt;
+      vhost ? vhost->find_destination(spec.destination, spec.destination_is_queue) : std::nullopt;
   if (!to) return false;
   if (spec.source.empty())
     return to->is_queue() && spec.routing_key == to->name && !is_holding_name(to->name);

@@ -8,7 +8,6 @@
 #include "broker/core.h"
 #include "broker/moves/desk.h"
 #include "broker/registry/in_force.h"
-#include "broker/success.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management.h"

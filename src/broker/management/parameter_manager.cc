@@ -4,7 +4,6 @@
 #include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/runtime/fair_share.h"

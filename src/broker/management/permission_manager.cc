@@ -5,7 +5,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/management/permissions.h"

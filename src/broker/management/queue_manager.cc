@@ -6,19 +6,18 @@
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/effective_arguments.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
-#include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
+#include "broker/vhost/declare.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/storage/store.h"
 
@@ -31,6 +30,50 @@ void show_delayed_as_ready(const QueueNumbers& from, QueueNumbers& to) {
   to.set(Figure::ready_bytes, from[Figure::delayed_bytes]);
   to.set(Figure::delayed, 0);
   to.set(Figure::delayed_bytes, 0);
+}
+
+bool is_heeded(const QueueArgument& row, const QueueEntry& entry) {
+  if (row.name.starts_with("x-cache-") || row.name == "x-deduplication-header")
+    return entry.identity().deduplication != nullptr;
+  if (row.has(QueueArgument::kFeed) && !entry.stream_source()) return false;
+  return has_effect_on_queue(row, entry.identity().type);
+}
+
+bool is_replaced_by_policy(const QueueArgument& row, const FieldValue& value,
+                           const QueueEntry& entry) {
+  const FieldValue* other = entry.definition.find(row.key());
+  if (!other) return false;
+  if (entry.identity().type == QueueType::stream) return true;
+  // The cast makes -1 the highest limit.
+  return value.is_integer() && other->is_integer() &&
+         static_cast<uint64_t>(*other->integer()) < static_cast<uint64_t>(*value.integer());
+}
+
+bool is_replaced_by_override(const QueueArgument& row, const QueueEntry& entry, bool has_retries) {
+  if (!row.has(QueueArgument::kSetting)) return false;
+  const SettingKey* key = find_setting(kRetryRows, row.name, &SettingKey::argument);
+  if (!key) return entry.flow().changes.find(setting_of_argument(row.name)->name) != nullptr;
+  const std::string_view name = key->name;
+  if (!has_retries) return name != "limit";
+  const RetryOverride& changes = *entry.retry_override;
+  if (changes.empty()) return false;
+  if (name == "min" || name == "delays") return changes.has_first_delay();
+  return (name == "multiplier" && changes.delays) || retry_values_of(changes).find(name);
+}
+
+/// Returns the names of the queue's arguments that have an effect, and that no policy or override
+/// replaces. `effective` is from Registry::effective(). It needs the registry's lock.
+std::vector<std::string_view> effective_arguments(const QueueEntry& entry,
+                                                  const QueueSettings& effective) {
+  std::vector<std::string_view> names;
+  const auto rows = queue_arguments();
+  for (const auto& [name, value] : entry.arguments.entries) {
+    const auto row = std::ranges::find(rows, name, &QueueArgument::name);
+    if (row != rows.end() && is_heeded(*row, entry) && !is_replaced_by_policy(*row, value, entry) &&
+        !is_replaced_by_override(*row, entry, effective.retry_enabled))
+      names.push_back(row->name);
+  }
+  return names;
 }
 
 QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {

@@ -13,7 +13,6 @@
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/policy/work_queues.h"
-#include "broker/registry/meant_names.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/spec_0_9_1.h"

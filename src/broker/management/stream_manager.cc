@@ -1,6 +1,5 @@
 #include "broker/auth/access.h"
 #include "broker/management/managers.h"
-#include "broker/registry/meant_names.h"
 #include "tarrymq/broker/management/streams.h"
 
 namespace tarry {

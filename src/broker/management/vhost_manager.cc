@@ -11,7 +11,6 @@
 #include "broker/registry/removal.h"
 #include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/vhosts.h"
 

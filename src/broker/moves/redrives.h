@@ -10,13 +10,34 @@
 #include <unordered_map>
 #include <vector>
 
-#include "broker/moves/redrive_owner.h"
+#include "broker/core.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
+
+/// Remembers the rights with which a local user has started a redrive or a replay. It is a plain
+/// value. Its functions take the registry's lock.
+class RedriveOwner {
+ public:
+  RedriveOwner(const Core& core, const Login& login, const RedriveInfo& info);
+
+  const std::string& user() const { return login_.user; }
+  bool has_lost_a_right(const Core& core, const RedriveInfo& info) const;
+
+ private:
+  struct Held {
+    bool reads = false, writes = false;
+    /// A dead-letter queue's letters are judged one by one, by this pattern.
+    std::optional<std::string> letter_pattern{};
+  };
+  Held held_now(const Core& core, const RedriveInfo& info) const;
+
+  Login login_;
+  Held at_start_;
+};
 
 /// The redrives of the broker (retry-spec 38): each order is a definition, durable before anything
 /// moves, with its plan once the queue has made it, and with its result at the end. After a restart

@@ -7,7 +7,6 @@
 #include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/runtime/throttled_log.h"
 

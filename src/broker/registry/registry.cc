@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <array>
+#include <shared_mutex>
 
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/protected_queue.h"
@@ -12,7 +13,6 @@
 #include "broker/policy/work_queues.h"
 #include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/success.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
 #include "tarrymq/oauth/grant.h"
@@ -104,6 +104,13 @@ std::shared_ptr<QueueEntry> Vhost::find_queue(std::string_view name_) const {
 std::shared_ptr<QueueHandle> Vhost::find_stream(std::string_view name_) const {
   const auto entry = find_queue(name_);
   return entry && entry->identity().type == QueueType::stream ? entry->handle : nullptr;
+}
+
+std::optional<Destination> Vhost::find_destination(const std::string& name_, bool is_queue) const {
+  if (!is_queue) return Destination::to_exchange(name_);
+  const auto queue = find_queue(name_);
+  if (!queue) return std::nullopt;
+  return Destination::to_queue(queue->handle->id, name_);
 }
 
 bool Vhost::is_abandoned(const QueueEntry& entry) const {
@@ -419,6 +426,26 @@ void Registry::decide_keeping(const QueueIdentity& identity, const QueueEntry& e
   settings.ttl_from_policy = settings.message_ttl_ms != own.message_ttl_ms;
   settings.length_from_policy =
       settings.max_length != own.max_length || settings.max_length_bytes != own.max_length_bytes;
+}
+
+std::string meant_queue(const Vhost& vhost, std::string_view name) {
+  if (!has_line_end(name) || vhost.find_queue(name)) return std::string(name);
+  if (is_companion_name(name) && vhost.find_queue(companion_owner(name))) return std::string(name);
+  return without_line_ends(name);
+}
+
+std::string meant_queue(Registry& registry, std::string_view vhost, std::string_view name) {
+  if (!has_line_end(name)) return std::string(name);
+  std::shared_lock lock(registry.mutex);
+  const auto found = registry.find_vhost(vhost);
+  return found ? meant_queue(*found, name) : without_line_ends(name);
+}
+
+void resolve_ends(Registry& registry, std::string_view vhost, BindingSpec& binding) {
+  binding.source = without_line_ends(binding.source);
+  binding.destination = binding.destination_is_queue
+                            ? meant_queue(registry, vhost, binding.destination)
+                            : without_line_ends(binding.destination);
 }
 
 }  // namespace tarry

@@ -18,7 +18,6 @@
 #include "broker/policy/retry_rule.h"
 #include "broker/registry/queue_index.h"
 #include "broker/registry/registry_mutex.h"
-#include "broker/registry/reservations.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/routing/exchange.h"
@@ -27,6 +26,7 @@
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/retry_names.h"
 #include "tarrymq/runtime/shared_value.h"
+#include "tarrymq/runtime/task.h"
 #include "tarrymq/session/vhost_port.h"
 #include "tarrymq/storage/definition_store.h"
 
@@ -44,6 +44,29 @@ using ByName = std::unordered_map<std::string, T, NameHash, std::equal_to<>>;
 /// growth at 100,000 elements is felt by every client that waits for the lock.
 template <class T, class Name = std::string>
 using FlatByName = boost::unordered_flat_map<Name, T, NameHash, std::equal_to<>>;
+
+/// The names of deleted objects whose removal has not finished. A new object must not take such a
+/// name yet, because the removal would erase its stored bindings or other definitions. The
+/// registry's lock guards this class.
+class Reservations {
+ public:
+  bool empty() const { return waiting_.empty(); }
+  bool contains(std::string_view name) const { return waiting_.contains(name); }
+
+  void reserve(const std::string& name) { waiting_.try_emplace(name); }
+  /// The name must be reserved. `then` runs under the lock, so it should only post a task.
+  void wait_for(std::string_view name, Task then) {
+    waiting_.find(name)->second.push_back(std::move(then));
+  }
+  void release(const std::string& name) {
+    auto released = waiting_.extract(name);
+    if (!released) return;
+    for (Task& then : released.mapped()) then();
+  }
+
+ private:
+  std::map<std::string, std::vector<Task>, std::less<>> waiting_;
+};
 
 /// The sources of a queue's flow settings (flow-spec 3), its pause and its exceptions.
 struct QueueFlow {
@@ -150,6 +173,8 @@ struct Vhost {
   std::shared_ptr<QueueEntry> find_queue(std::string_view name_) const;
   /// Returns null if the name is missing or is not a stream's.
   std::shared_ptr<QueueHandle> find_stream(std::string_view name_) const;
+  /// Returns the destination with this name, unless it is a queue that does not exist.
+  std::optional<Destination> find_destination(const std::string& name_, bool is_queue) const;
   /// Returns true for an exclusive queue whose connection has ended.
   bool is_abandoned(const QueueEntry& entry) const;
   size_t listed_queue_count() const { return queues.size() - abandoned_queues; }
@@ -232,5 +257,17 @@ class Registry {
 bool is_reserved_name(std::string_view name);
 /// The pre-declared exchanges of a vhost.
 bool is_system_exchange(std::string_view name);
+
+// These find the queue that a client means by a name with line ends. Resolve a name before checking
+// permissions or reserved prefixes, so that they apply to the object that is really used.
+
+/// Returns `name` without line ends, unless a queue has exactly that name. Stored data may
+/// have such queues, but no such exchanges. The caller holds the registry's lock.
+std::string meant_queue(const Vhost& vhost, std::string_view name);
+/// Does the same for a caller that does not hold the lock.
+std::string meant_queue(Registry& registry, std::string_view vhost, std::string_view name);
+
+/// Resolves both ends of a binding. The caller does not hold the lock.
+void resolve_ends(Registry& registry, std::string_view vhost, BindingSpec& binding);
 
 }  // namespace tarry

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "broker/policy/queue_arguments.h"
-#include "broker/vhost/retry_arguments.h"
+#include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/edit_distance.h"

@@ -1,14 +1,20 @@
+#include <algorithm>
+#include <set>
+#include <shared_mutex>
+
+#include "broker/moves/desk.h"
 #include "broker/moves/trashes.h"
+#include "broker/policy/dead_letter_way.h"
 #include "broker/registry/definition_memory.h"
-#include "broker/registry/meant_names.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/holding.h"
-#include "broker/vhost/kept_actor.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/vhost/walk.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/delay.h"
+#include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/oauth/grant.h"
+#include "tarrymq/queue/named_origins.h"
 
 namespace tarry {
 namespace {
@@ -67,6 +73,22 @@ Stored binding_stored(const Core& core, const std::string& vhost, const BindingS
                              ? Destination::to_queue(QueueId{1}, spec.destination)  // any id
                              : Destination::to_exchange(spec.destination);
   return core.stored(definition::binding_key(vhost, spec.source, to, spec.routing_key, {}));
+}
+
+/// Where an exchange leads depends on the message, so any counts. A rule or an override names its
+/// dead-letter queue, which is followed.
+bool letters_may_reach(const Vhost& vhost, std::string from, const std::string& goal) {
+  constexpr int kHopsMax = 16;
+  for (int hops = 0; hops < kHopsMax; ++hops) {
+    const auto entry = vhost.find_queue(from);
+    if (!entry) return false;
+    const DeadLetterWay way = dead_letter_way(*entry);
+    if (!way.exchange) return false;
+    if (way.source.empty()) return true;
+    from = way.queue();
+    if (from == goal) return true;
+  }
+  return false;
 }
 
 }  // namespace
@@ -321,14 +343,8 @@ ObjectChange VhostFace::binding_change(ObjectChange::Action action, const Bindin
 
 bool VhostFace::is_bound(const Vhost& vhost, const BindingSpec& spec) {
   const Exchange* exchange = vhost.find_exchange(spec.source);
-  if (!exchange) return false;
-  Destination destination = Destination::to_exchange(spec.destination);
-  if (spec.destination_is_queue) {
-    const auto queue = vhost.find_queue(spec.destination);
-    if (!queue) return false;
-    destination = Destination::to_queue(queue->handle->id, spec.destination);
-  }
-  return exchange->has_binding(destination, spec.routing_key, spec.arguments);
+  const auto to = vhost.find_destination(spec.destination, spec.destination_is_queue);
+  return exchange && to && exchange->has_binding(*to, spec.routing_key, spec.arguments);
 }
 
 void VhostFace::unbind(const Actor& actor, BindingSpec spec, VhostAnswer<void> answer) {
@@ -423,6 +439,58 @@ bool VhostFace::seen_before(std::string_view exchange, const PropertiesView& pro
 void VhostFace::forget_seen(std::string_view exchange, const std::string& value) {
   std::shared_lock lock(core_.registry.mutex);
   if (Exchange* found = vhost_->find_exchange(exchange)) found->forget_seen(value);
+}
+
+/// Judges the queues that a publisher's headers name as the origin of a failure (retry-spec 52).
+std::optional<std::vector<std::string>> VhostFace::usable_origins(
+    const Login& login, ByteSpan sent_by, const PropertiesView& properties,
+    const std::vector<std::shared_ptr<QueueHandle>>& targets) {
+  const auto has_right = [&](Right right, std::string_view kind, std::string_view object) {
+    const std::shared_lock lock(core_.registry.mutex);
+    return check_right(*vhost_, &login, right, kind, object).has_value();
+  };
+  if (split_route(sent_by).exchange.empty() || has_right(Right::write, "exchange", ""))
+    return std::nullopt;
+
+  const auto may_use = [&](const NamedOrigin& origin) {
+    const auto is_origin = [&](const auto& queue) { return queue->identity.name == origin.queue; };
+    if (std::ranges::any_of(targets, is_origin) || has_right(Right::read, "queue", origin.queue))
+      return true;
+    const auto leads_there = [&](RouteParts way) {
+      std::vector<std::shared_ptr<QueueHandle>> reached;
+      return route(login, way.exchange, way.routing_key, nullptr, reached) &&
+             std::ranges::any_of(reached, is_origin);
+    };
+    // MassTransit and NServiceBus give each queue an exchange of its name.
+    return (origin.route && leads_there(*origin.route)) || leads_there({origin.queue, ""});
+  };
+  // An origin can depend on the name of the error queue. Each look may take a walk of its own.
+  constexpr size_t kHoldersMax = 16;
+  std::vector<std::string> usable;
+  std::set<std::string> judged;
+  for (const auto& holder : std::span(targets).first(std::min(targets.size(), kHoldersMax))) {
+    for (NamedOrigin& origin : named_origins(holder->identity, core_.desk(), sent_by, properties)) {
+      if (judged.insert(origin.queue).second &&
+          origin_note_allows(properties.headers, origin.queue) && may_use(origin))
+        usable.push_back(std::move(origin.queue));
+    }
+  }
+  return usable;
+}
+
+/// Tells whether what a worker has published can come back to it as a job (flow-spec 46).
+bool VhostFace::may_lead_to(const std::vector<QueueId>& targets, const QueueHandle& queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto entry = vhost_->find_queue(queue.identity.name);
+  const std::string* stream = entry ? entry->stream_source() : nullptr;
+  return std::ranges::any_of(targets, [&](QueueId id) {
+    const auto found = vhost_->by_id.find(id);
+    if (found == vhost_->by_id.end()) return false;
+    const QueueIdentity& target = found->second->identity;
+    if (target.type == QueueType::stream) return stream && *stream == target.name;
+    return id == queue.id || target.type == QueueType::holding ||
+           letters_may_reach(*vhost_, target.name, queue.identity.name);
+  });
 }
 
 }  // namespace tarry

@@ -16,6 +16,17 @@
 
 namespace tarry {
 
+/// Who declares, for work that goes on later: the caller's login may end before.
+struct KeptActor {
+  explicit KeptActor(const Actor& a) : connection(a.connection), from(a.from) {
+    if (a.login) login = *a.login;
+  }
+  std::optional<Login> login;
+  ConnectionId connection;
+  Requester from;
+  Actor actor() const { return {login ? &*login : nullptr, connection, from}; }
+};
+
 /// A vhost as sessions see it, and (with `created` told) as the HTTP API uses it. Any shard; holds
 /// no state of its own.
 class VhostFace final : public VhostPort {

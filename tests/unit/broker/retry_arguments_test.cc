@@ -1,5 +1,3 @@
-#include "broker/vhost/retry_arguments.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
