@@ -38,8 +38,7 @@ inline bool audits_declarations(const Login* login) { return login && login->ove
 /// The audit record as the lower parts of the broker see it. Any thread may use it.
 class AuditPort {
  public:
-  /// Entries are stored as parameters of this component in the vhost "", which cannot exist. An
-  /// older release takes them for the rest of a deleted vhost, so it starts and erases them.
+  /// Entries are stored as parameters of this component in the vhost "", which cannot exist.
   static constexpr std::string_view kComponent = "tarry-audit";
   /// The records of RecordOperations are stored in the same way.
   static constexpr std::string_view kRecordComponent = "tarry-timeline";

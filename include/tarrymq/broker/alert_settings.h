@@ -10,7 +10,7 @@
 namespace tarry {
 
 /// The components of the parameters that hold AlertSettings. Each parameter has the name of its
-/// queue or exchange, so it outlasts a deletion, and older releases keep it without effect.
+/// queue or exchange, so it outlasts a deletion.
 inline constexpr const char* kQueueAlerts = "tarry-queue-alerts";
 inline constexpr const char* kExchangeAlerts = "tarry-exchange-alerts";
 

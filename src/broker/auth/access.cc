@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include <boost/algorithm/string/replace.hpp>
+
 #include "broker/auth/passwords.h"
 #include "broker/moves/desk.h"
 #include "broker/stored/definition_codec.h"
@@ -195,16 +197,8 @@ bool may_write_every_key(const Vhost& vhost, const Login& login, std::string_vie
 }
 
 std::string topic_expression(std::string expression, const TopicPermissionInfo& info) {
-  for (const auto& [name, value] :
-       {std::pair{"{username}", &info.user}, std::pair{"{vhost}", &info.vhost}}) {
-    const std::string variable = name;
-    const std::string literal = Pattern::literal(*value);
-    for (size_t at = expression.find(variable); at != std::string::npos;
-         at = expression.find(variable, at)) {
-      expression.replace(at, variable.size(), literal);
-      at += literal.size();
-    }
-  }
+  boost::replace_all(expression, "{username}", Pattern::literal(info.user));
+  boost::replace_all(expression, "{vhost}", Pattern::literal(info.vhost));
   return expression;
 }
 

@@ -19,10 +19,6 @@ namespace {
 
 using nlohmann::json;
 
-std::string compact_text(const json& value) {
-  return value.dump(-1, ' ', false, json::error_handler_t::replace);
-}
-
 /// Returns null if there is no such field.
 const json& field_of(const json& object, const std::string& key) {
   static const json none;
@@ -35,7 +31,7 @@ class ListText {
  public:
   explicit ListText(std::string& out) : out_(out) { out_ += '['; }
   void add(const json& entry) {
-    out_.append(std::exchange(is_empty_, false) ? "" : ",").append(compact_text(entry));
+    out_.append(std::exchange(is_empty_, false) ? "" : ",").append(json_text(entry));
   }
   void end() { out_ += ']'; }
 
@@ -82,10 +78,10 @@ using ObjectTexts = std::map<std::string, std::string>;  // the other fields by 
 
 void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ListText list) {
   each_object(sandbox, [&](json change, const json& after) {
-    const auto found = earlier.find(compact_text(change));
+    const auto found = earlier.find(json_text(change));
     const bool is_new = found == earlier.end();
     // A queue stays as it is, but its export names its type once the vhost has another default.
-    if (!is_new && (change["section"] == "queues" || found->second == compact_text(after))) return;
+    if (!is_new && (change["section"] == "queues" || found->second == json_text(after))) return;
     const json before = is_new ? json::object() : json::parse(found->second, nullptr, false);
     json from = json::object(), to = json::object();
     for (const json* side : {&before, &after}) {
@@ -183,7 +179,7 @@ json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueE
 std::vector<std::string> risks_between(const json& before, const json& after) {
   std::vector<std::string> risks;
   const auto add = [&risks](const std::string& key, const json& from, const json& to) {
-    const auto shown = [](const json& one) { return one.is_null() ? "none" : compact_text(one); };
+    const auto shown = [](const json& one) { return one.is_null() ? "none" : json_text(one); };
     risks.push_back(key + " would be " + shown(to) + " instead of " + shown(from) +
                     (key == "message-ttl" ? " for later messages" : ""));
   };
@@ -225,8 +221,7 @@ json holdings_json(const Core& real, const QueueIdentity& queue) {
   QueueNumbers numbers;
   uint64_t in_trash = 0;
   RegistryReader reader(real);
-  const auto vhost = real.registry.find_vhost(queue.vhost);
-  if (const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr) {
+  if (const auto entry = real.registry.find_queue(queue.vhost, queue.name)) {
     numbers = entry->handle->figures().read();
     in_trash = numbers[Figure::trash_messages] + numbers[Figure::trash_discarded] +
                numbers[Figure::trash_pending];
@@ -261,7 +256,7 @@ void list_queues_affected(const Core& real, const Sandbox& sandbox, const QueueT
   each_queue_state(sandbox, [&](const QueueEntry& entry, json after) {
     const auto found = earlier.find(&entry);
     const bool is_new = found == earlier.end();
-    if (!is_new && found->second == compact_text(after)) return;
+    if (!is_new && found->second == json_text(after)) return;
     json row = json::object();
     row["vhost"] = entry.identity().vhost;
     row["name"] = entry.identity().name;
@@ -286,15 +281,15 @@ Result<std::string, PeerError> dry_run_definitions(const Core& core,
   }
   ObjectTexts objects;
   each_object(*sandbox, [&](const json& identity, const json& fields) {
-    objects[compact_text(identity)] = compact_text(fields);
+    objects[json_text(identity)] = json_text(fields);
   });
   QueueTexts queues;
   each_queue_state(*sandbox, [&](const QueueEntry& entry, const json& state) {
-    queues[&entry] = compact_text(state);
+    queues[&entry] = json_text(state);
   });
   keep_matching_hashes(*sandbox, *definitions);
 
-  std::string out = "{\"skipped\":" + compact_text(sandbox->import(std::move(definitions)).skipped);
+  std::string out = "{\"skipped\":" + json_text(sandbox->import(std::move(definitions)).skipped);
   out += ",\"changes\":";
   list_changes(*sandbox, objects, ListText(out));
   out += ",\"queues\":";

@@ -433,8 +433,7 @@ FileQueue file_queue(QueueDefinition& queue, const std::string& default_type) {
 
 bool exists_here(const Core& core, const FileVhost& vhost, const FileQueue& queue) {
   const std::shared_lock lock(core.registry.mutex);
-  const auto found = core.registry.find_vhost(vhost.name);
-  return found && found->find_queue(queue.name());
+  return core.registry.find_queue(vhost.name, queue.name()) != nullptr;
 }
 
 bool may_shield(const FilePolicy& strong, const FilePolicy& weak, PolicyTargets targets) {

@@ -57,8 +57,7 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
     const bool had_some =
         old.declare.arguments.find("x-job-due-by") || old.flow_override.find("job_due_by");
     std::shared_lock lock(core_.registry.mutex);
-    const auto vhost = core_.registry.find_vhost(vhost_);
-    const auto entry = vhost ? vhost->find_queue(old.declare.name) : nullptr;
+    const auto entry = core_.registry.find_queue(vhost_, old.declare.name);
     const auto jobs = entry ? core_.registry.effective(entry->identity(), *entry).jobs : nullptr;
     lock.unlock();
     if (!had_some || (jobs && jobs->job_due_by)) return bind_next();
@@ -100,8 +99,7 @@ void restore_deleted_queue(Core& core, const Login& login, const QueueIdentity& 
                            bool undoes_deletion, Answer<std::string> answer) {
   auto stored = core.trashes->deleted_queue(trash.vhost, trash.name);
   std::shared_lock lock(core.registry.mutex);
-  const auto vhost = core.registry.find_vhost(trash.vhost);
-  const auto entry = vhost ? vhost->find_queue(trash.name) : nullptr;
+  const auto entry = core.registry.find_queue(trash.vhost, trash.name);
   const bool exists = entry != nullptr, is_bound = exists && !entry->sources.view().empty();
   lock.unlock();
   if (!stored || (exists && (!undoes_deletion || is_holding_name(trash.name))))

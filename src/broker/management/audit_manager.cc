@@ -30,8 +30,9 @@ constexpr uint32_t kIntentHiddenMs = 1000;
 constexpr std::string_view kKindsInVhost[] = {"queue",  "exchange",        "binding",
                                               "policy", "operator_policy", "retry_rule"};
 
-std::string audit_dump(const json& value) {
-  return value.dump(-1, ' ', false, json::error_handler_t::replace);
+std::string audit_field(const json& object, const char* field) {
+  const auto found = object.find(field);
+  return found != object.end() && found->is_string() ? found->get<std::string>() : "";
 }
 
 json audit_text(const std::string& text) {
@@ -41,7 +42,7 @@ json audit_text(const std::string& text) {
 /// A large value becomes the beginning of its JSON.
 json audit_value(json value) {
   value = without_secrets(std::move(value));
-  const std::string text = audit_dump(value);
+  const std::string text = json_text(value);
   if (text.size() <= kAuditValueBytesMax) return value;
   return {{"truncated", utf8_prefix(text, kAuditValueBytesMax / 2)}};
 }
@@ -76,7 +77,7 @@ std::string audit_line(const json& entry) {
   for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "subject",
                             "address", "client", "via", "unfinished", "text", "old", "new"}) {
     if (entry.value(field, json()).is_null()) continue;
-    add_listed(line, (field + ('=' + audit_dump(entry[field]))), " ");
+    add_listed(line, (field + ('=' + json_text(entry[field]))), " ");
   }
   return printable_json(line);
 }
@@ -97,20 +98,16 @@ void hide_message_content(json& entry) {
 /// The log shows each user what the record does. A queue's entry is whole only for its readers.
 void log_audit_entry(const json& entry) {
   using enum LogReaders::Kind;
-  const auto text_at = [&](const char* field) {
-    const json value = entry.value(field, json());
-    return value.is_string() ? value.get<std::string>() : "";
-  };
-  const std::string kind = text_at("kind"), vhost = text_at("vhost");
+  const std::string kind = audit_field(entry, "kind"), vhost = audit_field(entry, "vhost");
   LogPrivacy privacy;
   if (kind == "queue") {
     json brief = entry;
     hide_message_content(brief);
-    privacy = {{of_queue, vhost, text_at("name")}, audit_line(brief), {of_vhost, vhost}};
+    privacy = {{of_queue, vhost, audit_field(entry, "name")}, audit_line(brief), {of_vhost, vhost}};
   } else if (std::ranges::count(kKindsInVhost, kind) > 0) {
     privacy.readers = {of_vhost, vhost};
   }
-  if (kind == "vhost" && text_at("action") == "delete") close_private_lines(vhost);
+  if (kind == "vhost" && audit_field(entry, "action") == "delete") close_private_lines(vhost);
   log_private("audit", LogLevel::info, audit_line(entry), std::move(privacy));
 }
 
@@ -170,19 +167,16 @@ AuditEvent audit_event(const Login& login, const ObjectChange& change) {
 struct AuditItem {
   AuditItem(const json& entry, std::string its_key, std::string its_text)
       : key(std::move(its_key)), text(std::move(its_text)) {
-    const auto text_at = [](const json& object, const char* field) {
-      const auto found = object.find(field);
-      return found != object.end() && found->is_string() ? found->get<std::string>() : "";
-    };
     id = entry["id"];
     if (const json time = entry.value("time", json()); time.is_number()) time_ms = time;
-    vhost = text_at(entry, "vhost"), kind = text_at(entry, "kind"), name = text_at(entry, "name");
-    user = text_at(entry, "user"), action = text_at(entry, "action");
-    lane = entry.contains("routine") ? 0 : text_at(entry, "via") == "http" ? 2 : 1;
+    vhost = audit_field(entry, "vhost"), kind = audit_field(entry, "kind"),
+    name = audit_field(entry, "name");
+    user = audit_field(entry, "user"), action = audit_field(entry, "action");
+    lane = entry.contains("routine") ? 0 : audit_field(entry, "via") == "http" ? 2 : 1;
     if (kind != "binding") return;
     const json binding = entry.value(action == "bind" ? "new" : "old", json());
-    source = text_at(binding, "source");
-    destination_kind = text_at(binding, "destination_type");
+    source = audit_field(binding, "source");
+    destination_kind = audit_field(binding, "destination_type");
   }
 
   /// A binding also belongs to the history of both its ends.
@@ -241,7 +235,7 @@ class AuditManager final : public AuditOperations, public AuditPort {
     size_t bytes = 0;
   };
   using Lanes = std::array<Lane, 3>;
-  /// It is stored as an entry without an id, which an older release erases.
+  /// It is stored as an entry without an id.
   struct Intent {
     std::string key, text;
     SteadyTime due{};
@@ -296,7 +290,7 @@ void AuditManager::add(AuditEvent event, bool is_routine) {
   log_audit_entry(entry);
   if (core_.options.audit_entries_max == 0) return;
   // A query must find a name that is not UTF-8 in the same way before and after a restart.
-  entry = json::parse(audit_dump(entry));
+  entry = json::parse(json_text(entry));
   if (is_routine) entry["routine"] = true;
   const std::unique_lock lock(mutex_);
   append(std::move(entry), 0);
@@ -314,7 +308,7 @@ uint64_t AuditManager::intend(AuditEvent event) {
   // A start reads them in the order of their keys.
   intents_[number] = {
       definition::parameter_key(kComponent, "", fmt::format("intent-{:020}", number)),
-      audit_dump(entry), core_.clock.steady_now().plus_ms(kIntentHiddenMs)};
+      json_text(entry), core_.clock.steady_now().plus_ms(kIntentHiddenMs)};
   watch_intents();
   lock.unlock();
   write();

@@ -95,10 +95,8 @@ std::optional<PeerError> publish_alarm(const Core& core) {
   const bool disk_refuses = core.store.refuses_appends();
   if (disk_refuses || core.store.disk_alarm())
     return refused(disk_refuses ? 506 : 507, "disk alarm: " + core.store.disk_alarm_reason());
-  for (const std::string& alarm : core.connections.alarms()) {
-    if (alarm == "memory")
-      return refused(507, "memory alarm: the broker has reached memory_limit_bytes");
-  }
+  if (std::ranges::count(core.connections.alarms(), "memory") > 0)
+    return refused(507, "memory alarm: the broker has reached memory_limit_bytes");
   return std::nullopt;
 }
 

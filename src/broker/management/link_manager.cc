@@ -217,16 +217,14 @@ void LinkManager::remove_shovel(const WantedLink& shovel) {
 
 bool LinkManager::keeps_dead_letters(const std::string& vhost, const std::string& queue) {
   const std::shared_lock lock(core_.registry.mutex);
-  const auto found = core_.registry.find_vhost(vhost);
-  const auto entry = found ? found->find_queue(queue) : nullptr;
+  const auto entry = core_.registry.find_queue(vhost, queue);
   return entry && core_.registry.effective(entry->identity(), *entry).dead_letter_exchange;
 }
 
 std::shared_ptr<QueueHandle> LinkManager::find_queue(const std::string& vhost,
                                                      const std::string& name) {
   const std::shared_lock lock(core_.registry.mutex);
-  const auto found = core_.registry.find_vhost(vhost);
-  const auto entry = found ? found->find_queue(name) : nullptr;
+  const auto entry = core_.registry.find_queue(vhost, name);
   return entry ? entry->handle : nullptr;
 }
 

@@ -65,8 +65,7 @@ std::string fault_of_end(const Core& core, const LinkDefinition::End& end) {
 std::string fault_of_webhook(const Core& core, const LinkDefinition::End& source) {
   const std::shared_lock lock(core.registry.mutex);
   const std::string& vhost_name = *source.uris.front().vhost;
-  const auto vhost = core.registry.find_vhost(vhost_name);
-  const auto queue = vhost ? vhost->find_queue(*source.place.queue) : nullptr;
+  const auto queue = core.registry.find_queue(vhost_name, *source.place.queue);
   const auto declared = check_queue(
       vhost_name,
       {.name = *source.place.queue, .durable = true, .arguments = source.queue_arguments});

@@ -1,3 +1,4 @@
+#include <algorithm>
 #include <mutex>
 
 #include "broker/management/managers.h"
@@ -110,8 +111,7 @@ class NodeManager final : public NodeOperations {
     info.login_warning = core_.open_logins.warning();
     info.read_alarm = core_.store.read_alarm();
     info.disk_alarm = core_.store.disk_alarm();
-    for (const std::string& alarm : core_.connections.alarms())
-      info.memory_alarm = info.memory_alarm || alarm == "memory";
+    info.memory_alarm = std::ranges::count(core_.connections.alarms(), "memory") > 0;
     std::lock_guard lock(mutex_);
     info.listeners = listeners_;
     info.facts = facts_;

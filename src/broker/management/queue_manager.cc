@@ -439,8 +439,7 @@ class QueueManager final : public QueueOperations {
   /// The one to come shows itself with the next rejection.
   void hide_companion(const std::string& vhost, const std::string& name) {
     std::unique_lock lock(core_.registry.mutex);
-    auto found = core_.registry.find_vhost(vhost);
-    auto owner = found ? found->find_queue(companion_owner(name)) : nullptr;
+    auto owner = core_.registry.find_queue(vhost, companion_owner(name));
     if (!owner) return;
     const QueueFigures& figures = owner->handle->figures();
     const uint64_t scheduled = figures[Figure::retries_scheduled];

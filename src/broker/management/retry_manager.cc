@@ -71,8 +71,7 @@ void apply_effective(Core& core, QueueHandle& handle) {
   QueueSettings settings;
   {
     std::shared_lock lock(core.registry.mutex);
-    auto vhost = core.registry.find_vhost(handle.identity.vhost);
-    auto entry = vhost ? vhost->find_queue(handle.identity.name) : nullptr;
+    auto entry = core.registry.find_queue(handle.identity.vhost, handle.identity.name);
     if (!entry || entry->handle.get() != &handle) return;  // it has ended meanwhile
     settings = core.registry.effective(entry->identity(), *entry);
   }

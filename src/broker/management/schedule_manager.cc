@@ -55,8 +55,7 @@ Result<RoutedPublish, PeerError> route_turn(Core& core, const ScheduleSpec& spec
 /// Such a queue keeps what it refuses as a dead letter, and would add one at each attempt.
 bool dead_letters_refusals(Registry& registry, const QueueIdentity& queue) {
   const std::shared_lock lock(registry.mutex);
-  const auto vhost = registry.find_vhost(queue.vhost);
-  const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr;
+  const auto entry = registry.find_queue(queue.vhost, queue.name);
   if (!entry) return false;
   const QueueSettings settings = registry.effective(entry->identity(), *entry);
   return settings.overflow == Overflow::reject_publish_dlx && settings.dead_letter_exchange &&

@@ -15,7 +15,7 @@ namespace tarry {
 
 /// The notes of queues that have begun to fill their trash for a deletion. The end of the queue
 /// erases its note, so a start finds only those of interrupted deletions. They are stored like the
-/// audit record, and an older release erases them. Its owner guards it.
+/// audit record. Its owner guards it.
 class BegunDeletions {
  public:
   static constexpr std::string_view kComponent = "tarry-deletions";

@@ -202,9 +202,8 @@ void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
     if (reason != "dry run") counted.reason = reason;
     {
       std::shared_lock lock(core_.registry.mutex);
-      const auto found = core_.registry.find_vhost(vhost);
       for (const auto& [name, count] : *targets) {
-        if (!found || !found->find_queue(name)) counted.missing[name] = count;
+        if (!core_.registry.find_queue(vhost, name)) counted.missing[name] = count;
       }
     }
     answer(std::move(counted));

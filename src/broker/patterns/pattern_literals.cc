@@ -1,5 +1,6 @@
 #include "broker/patterns/pattern_literals.h"
 
+#include <absl/strings/ascii.h>
 #include <re2/filtered_re2.h>
 #include <re2/re2.h>
 
@@ -12,12 +13,6 @@ namespace {
 
 /// Each atom costs a test whether it is required, so a long list of names is taken as a whole.
 constexpr size_t kAtomsTestedMax = 32;
-
-bool is_ascii_byte(char c) { return static_cast<unsigned char>(c) < 0x80; }
-
-bool is_ascii_punctuation(char c) {
-  return std::string_view(R"(!"#$%&'()*+,-./:;<=>?@[\]^_`{|}~ )").find(c) != std::string_view::npos;
-}
 
 /// Returns false only if each | is surely inside a group.
 bool may_have_top_level_choice(std::string_view expression) {
@@ -54,7 +49,7 @@ std::string dependable_part(std::string_view atom, bool utf8) {
   size_t begin = 0;
   for (size_t at = 0; at <= atom.size(); ++at) {
     const char c = at < atom.size() ? atom[at] : '\x80';
-    if (is_ascii_byte(c) && !(utf8 && (c == 'i' || c == 'k' || c == 's'))) continue;
+    if (absl::ascii_isascii(c) && !(utf8 && (c == 'i' || c == 'k' || c == 's'))) continue;
     if (at - begin > longest.size()) longest = atom.substr(begin, at - begin);
     begin = at + 1;
   }
@@ -156,7 +151,7 @@ std::string literal_prefix(std::string_view expression) {
   std::string_view rest = expression.substr(1);
   while (rest.starts_with(kEmptyGroup)) rest.remove_prefix(kEmptyGroup.size());
   while (!rest.empty()) {
-    if (rest.size() > 1 && rest[0] == '\\' && is_ascii_punctuation(rest[1]))
+    if (rest.size() > 1 && rest[0] == '\\' && (absl::ascii_ispunct(rest[1]) || rest[1] == ' '))
       rest.remove_prefix(1);
     else if (kSpecial.find(rest[0]) != std::string_view::npos)
       break;

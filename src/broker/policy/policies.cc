@@ -106,9 +106,7 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
   const auto source = was_stored ? Pattern::Source::stored : Pattern::Source::request;
   auto pattern = Pattern::compile(info.pattern, source);
   if (!pattern) return bad_request("pattern: " + pattern.error());
-  bool known = false;
-  for (std::string_view to : kApplyTo) known = known || to == info.apply_to;
-  if (!known) {
+  if (std::ranges::count(kApplyTo, info.apply_to) == 0) {
     return bad_request(
         "apply-to: expected all, queues, exchanges, classic_queues, quorum_queues or streams, got "
         "'" +

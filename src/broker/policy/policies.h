@@ -23,8 +23,7 @@ using SharedPolicy = std::shared_ptr<const Policy>;
 using PolicySet = RuleSet<Policy>;
 
 /// Checks pattern, apply-to and every key (retry-spec 7). Errors: 400 with the reason to show.
-/// Releases without streams took more values for their keys. A policy that `was_stored` keeps such
-/// a value, without effect.
+/// The patterns of a policy that `was_stored` are compiled as Pattern::Source::stored.
 Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
                                              bool was_stored = false);
 

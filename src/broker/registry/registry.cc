@@ -253,6 +253,12 @@ std::shared_ptr<Vhost> Registry::find_present_or_leaving_vhost(std::string_view 
   return leaving == leaving_vhosts->end() ? find_vhost(name) : leaving->second;
 }
 
+std::shared_ptr<QueueEntry> Registry::find_queue(std::string_view vhost,
+                                                 std::string_view name) const {
+  const auto found = find_vhost(vhost);
+  return found ? found->find_queue(name) : nullptr;
+}
+
 std::shared_ptr<Vhost> Registry::add_vhost(const std::string& name) {
   auto vhost = std::make_shared<Vhost>(name, mutex);
   for (const SystemExchange& system : kSystemExchanges) {

@@ -229,6 +229,8 @@ class Registry {
   std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
   std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;
 
+  /// Returns null if the vhost or the queue is missing.
+  std::shared_ptr<QueueEntry> find_queue(std::string_view vhost, std::string_view name) const;
   /// With its pre-declared exchanges, which are in no definition.
   std::shared_ptr<Vhost> add_vhost(const std::string& name);
   /// Call this after every change of the user's permissions or topic permissions in the vhost.

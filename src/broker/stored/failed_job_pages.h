@@ -11,9 +11,8 @@
 namespace tarry {
 
 /// Keeps the pages in which queues remember their failed jobs (job-spec 28). Like the audit record,
-/// they are parameters of the vhost "", so an older release starts and erases them. Those of a
-/// deleted queue have the id of its trash. The first three functions belong to the start, and any
-/// thread may call the others.
+/// they are parameters of the vhost "". Those of a deleted queue have the id of its trash. The
+/// first three functions belong to the start, and any thread may call the others.
 class StoredFailedJobs {
  public:
   static constexpr std::string_view kComponent = "tarry-failed-jobs";

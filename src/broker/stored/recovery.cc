@@ -507,7 +507,7 @@ void Recovery::make_bindings() {
       log_for("broker")->error("binding from '{}' to '{}' in vhost '{}' left out: {}", spec.source,
                                spec.destination, s.parts[0], bound.error().text);
     } else if (!*bound) {
-      // Commit b09eec7 stored equivalent bindings twice if they held a NaN. An unbind erases only
+      // Stored data may have equivalent bindings twice if they hold a NaN. An unbind erases only
       // the record that was loaded, so this one would bring the binding back.
       cleanup_.erases.push_back(s.key);
     }

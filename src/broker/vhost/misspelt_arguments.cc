@@ -33,7 +33,7 @@ std::string in_usual_spelling(std::string_view argument) {
 bool looks_like_retry_argument(std::string_view name) {
   constexpr size_t kMistakesMax = 3;
   if (name.starts_with("x-delayed-retry") || name.starts_with("x-delay-retry")) return true;
-  // Releases have accepted the names near any later argument, so those must not be refused.
+  // A name near any other argument may be a program's own, so it must not be refused.
   constexpr std::string_view kGuarded[] = {"min", "max", "multiplier", "jitter", "type", "max_age"};
   return std::ranges::any_of(kGuarded, [name](std::string_view setting) {
     const std::string_view known = find_setting(kRetryRows, setting)->argument;
@@ -70,7 +70,6 @@ bool asks_for_attempts(std::string_view name) {
 
 /// `name` is the usual spelling of `argument` (flow-spec 1).
 std::optional<std::string> flow_hint(std::string_view argument, std::string_view name) {
-  if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
   const bool has_prefix = argument.starts_with("x-group-") || argument.starts_with("x-breaker-");
   constexpr size_t kNearBytesMax = 24;  // A longer name is far from all, and costly to compare.
   if (!has_prefix && name.size() > kNearBytesMax) return std::nullopt;
@@ -81,8 +80,7 @@ std::optional<std::string> flow_hint(std::string_view argument, std::string_view
   return "did you mean " + std::string(nearest.argument) + "?";
 }
 
-std::optional<std::string> feed_hint(std::string_view argument, std::string_view name) {
-  if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
+std::optional<std::string> feed_hint(std::string_view name) {
   constexpr size_t kMistakesMax = 2;
   for (const QueueArgument& row : queue_arguments()) {
     if ((row.has(QueueArgument::kFeed) || row.name == kStreamSource) &&
@@ -102,7 +100,8 @@ std::optional<std::string> hint_for(std::string_view argument) {
   if (name == "x-max-retries") return "did you mean x-delivery-limit?";
   if (looks_like_retry_argument(name))
     return "did you mean " + std::string(nearest_retry_argument(name)) + "?";
-  if (auto hint = feed_hint(argument, name)) return hint;
+  if (!argument.starts_with('x') && !argument.starts_with('X')) return std::nullopt;
+  if (auto hint = feed_hint(name)) return hint;
   return flow_hint(argument, name);
 }
 

@@ -164,8 +164,8 @@ class VhostFace final : public VhostPort {
                       const std::optional<std::vector<std::string>>& keys, Stored entry,
                       const VhostAnswer<uint64_t>& answer);
   /// The counts of a queue that was there; if it ended meanwhile, `again` runs instead.
-  void answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
-                     VhostAnswer<QueueDeclared> answer, std::function<void()> again);
+  void answer_counts(std::shared_ptr<QueueHandle> handle, VhostAnswer<QueueDeclared> answer,
+                     std::function<void()> again);
 
   Core& core_;
   const std::shared_ptr<Vhost> vhost_;

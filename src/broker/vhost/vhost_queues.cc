@@ -209,7 +209,7 @@ void VhostFace::declare_passive(const Actor& actor, const std::string& queue,
     return;
   }
   auto gone = [answer, error = no_queue(queue, name())] { answer(error); };
-  answer_counts(entry->handle, true, answer, std::move(gone));  // somebody asks for it: a use
+  answer_counts(entry->handle, answer, std::move(gone));
 }
 
 void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
@@ -233,18 +233,18 @@ void VhostFace::redeclare_queue(const Actor& actor, QueueDeclare declare,
     self->tell(answer, std::move(result), good ? stored : Stored::yes);
   };
   if (!entry->stream_source())
-    return answer_counts(entry->handle, true, std::move(counted), std::move(again));
+    return answer_counts(entry->handle, std::move(counted), std::move(again));
   // The first declaration may still be waiting for the stream to store the queue's place.
   std::shared_lock lock(core_.registry.mutex);
   const Feed feed(*vhost_, *entry);
   lock.unlock();
   feed.start([self, entry, counted, again](const Result<void, PeerError>& fed) {
     if (!fed && fed.error().code != 404) return counted(fed.error());
-    self->answer_counts(entry->handle, true, counted, again);
+    self->answer_counts(entry->handle, counted, again);
   });
 }
 
-void VhostFace::answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
+void VhostFace::answer_counts(std::shared_ptr<QueueHandle> handle,
                               VhostAnswer<QueueDeclared> answer, std::function<void()> again) {
   ShardDesk* desk = core_.desk();
   TARRY_INVARIANT(desk != nullptr);
@@ -261,7 +261,7 @@ void VhostFace::answer_counts(std::shared_ptr<QueueHandle> handle, bool is_use,
     core->forget_queue(*handle);
     again();
   });
-  handle->stat(is_use, desk->me(), token);
+  handle->stat(true, desk->me(), token);  // somebody asks for it: a use
 }
 
 Result<void, PeerError> VhostFace::check_dead_letter_rights(const Actor& actor,
@@ -301,16 +301,12 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   const auto id = core_.next_queue_id(checked->identity.durable);
   if (!id) return core_.when_queue_id(again());
   Lock lock(core_.registry.mutex);
-  if (auto right = check_dead_letter_rights(actor, declare); !right) {
+  const auto refuse = [&](PeerError error) {
     lock.unlock();
-    answer(right.error());
-    return;
-  }
-  if (vhost_->deleted) {
-    lock.unlock();
-    answer(no_vhost(name()));
-    return;
-  }
+    answer(std::move(error));
+  };
+  if (auto right = check_dead_letter_rights(actor, declare); !right) return refuse(right.error());
+  if (vhost_->deleted) return refuse(no_vhost(name()));
   if (auto other = vhost_->find_queue(declare.name)) {
     lock.unlock();
     redeclare_queue(actor, std::move(declare), std::move(other), std::move(answer));
@@ -319,10 +315,7 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   auto usable = check_stream_source(actor, declare);
   // An import must not lose a queue whose rule has been deleted since it was declared.
   if (usable && actor.login) usable = check_needed_retries(*vhost_, declare, *checked);
-  if (!usable) {
-    lock.unlock();
-    return answer(usable.error());
-  }
+  if (!usable) return refuse(usable.error());
   if (const auto abandoned = vhost_->queues.find(declare.name); abandoned != vhost_->queues.end()) {
     remove_abandoned_queue(core_, vhost_, *abandoned->second, lock);
     return declare_queue_unchecked(actor, std::move(declare), std::move(answer));
@@ -340,16 +333,11 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   const int64_t limit = vhost_->limit("max-queues");
   const size_t counted = vhost_->queues.size() - vhost_->holding_queues - vhost_->abandoned_queues;
   if (limit >= 0 && counted >= static_cast<uint64_t>(limit)) {
-    lock.unlock();
-    answer(PeerError::precondition_failed("cannot declare " + queue_named(declare.name, name()) +
-                                          ": queue limit in vhost '" + name() + "' (" +
-                                          std::to_string(limit) + ") is reached"));
-    return;
+    return refuse(PeerError::precondition_failed(
+        "cannot declare " + queue_named(declare.name, name()) + ": queue limit in vhost '" +
+        name() + "' (" + std::to_string(limit) + ") is reached"));
   }
-  if (!definitions_may_grow()) {
-    lock.unlock();
-    return answer(no_memory_for(queue_named(declare.name, name())));
-  }
+  if (!definitions_may_grow()) return refuse(no_memory_for(queue_named(declare.name, name())));
   auto entry = std::make_shared<QueueEntry>();
   entry->durable = declare.durable;
   entry->arguments = std::move(declare.arguments);
