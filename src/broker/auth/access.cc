@@ -1,7 +1,6 @@
 #include "broker/auth/access.h"
 
 #include <algorithm>
-
 #include <boost/algorithm/string/replace.hpp>
 
 #include "broker/auth/passwords.h"

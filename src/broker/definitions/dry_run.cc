@@ -10,6 +10,7 @@
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
 #include "broker/registry/registry_reader.h"
+#include "broker/wording.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/users.h"

@@ -2,7 +2,6 @@
 #include "broker/management/managers.h"
 #include "broker/policy/queue_flow.h"
 #include "broker/policy/queue_retry.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/queue/setting_table.h"

@@ -3,7 +3,6 @@
 #include <nlohmann/json.hpp>
 
 #include "broker/management/link_rights.h"
-#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/declare.h"

@@ -1,7 +1,6 @@
 #include "broker/management/link_manager.h"
 #include "broker/management/link_parameters.h"
 #include "broker/management/managers.h"
-#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"

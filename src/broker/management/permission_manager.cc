@@ -2,7 +2,6 @@
 #include "broker/management/link_manager.h"
 #include "broker/management/managers.h"
 #include "broker/moves/redrives.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"

@@ -5,7 +5,6 @@
 
 #include "broker/management/link_rights.h"
 #include "broker/management/managers.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/json_values.h"

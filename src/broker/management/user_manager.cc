@@ -6,7 +6,6 @@
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
 #include "broker/registry/in_force.h"
-#include "broker/registry/link_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"

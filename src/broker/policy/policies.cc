@@ -3,7 +3,7 @@
 #include <array>
 
 #include "broker/policy/queue_arguments.h"
-#include "broker/registry/link_changes.h"
+#include "broker/registry/registry.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"

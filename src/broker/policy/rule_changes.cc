@@ -4,7 +4,6 @@
 
 #include "broker/policy/queue_arguments.h"
 #include "broker/policy/rule_sweeps.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"

@@ -3,6 +3,7 @@
 #include <atomic>
 #include <functional>
 #include <memory>
+#include <utility>
 
 #include "tarrymq/queue/queue_handle.h"
 #include "tarrymq/runtime/shard.h"
@@ -14,16 +15,38 @@ namespace tarry {
 class SettingsWait : public std::enable_shared_from_this<SettingsWait> {
  public:
   /// Call this after the queue has been sent its settings.
-  void add(QueueHandle& queue);
+  void add(QueueHandle& queue) {
+    ++left_;
+    queue.await_settings([self = shared_from_this()] { self->count_down(); });
+  }
+
   /// Also waits for an earlier one, which must have no follower yet. A command that is repeated
   /// changes no queue, and must still not succeed before the first one.
-  void follow(SettingsWait& earlier);
+  void follow(SettingsWait& earlier) {
+    if (earlier.finished_) return;
+    ++left_;
+    earlier.follower_ = shared_from_this();
+  }
+
   /// Ends the additions. `done` runs on this shard if there is one, perhaps at once.
-  void then(std::function<void()> done);
+  void then(std::function<void()> done) {
+    done_ = std::move(done);
+    if (--left_ == 0) finish();
+  }
 
  private:
-  void count_down();
-  void finish();
+  /// It posts even on its own shard, because `done` must not run within a queue's turn.
+  void count_down() {
+    if (--left_ > 0) return;
+    if (home_ == nullptr) return finish();
+    home_->post([self = shared_from_this()] { self->finish(); });
+  }
+
+  void finish() {
+    finished_ = true;
+    std::exchange(done_, {})();
+    if (follower_) std::exchange(follower_, nullptr)->count_down();
+  }
 
   Shard* const home_ = Shard::current();
   std::atomic<size_t> left_{1};

@@ -11,7 +11,6 @@
 #include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
-#include "broker/registry/link_changes.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"

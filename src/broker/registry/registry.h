@@ -1,7 +1,9 @@
 #pragma once
 
+#include <algorithm>
 #include <atomic>
 #include <boost/unordered/unordered_flat_map.hpp>
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
@@ -18,13 +20,17 @@
 #include "broker/policy/retry_rule.h"
 #include "broker/registry/queue_index.h"
 #include "broker/registry/registry_mutex.h"
+#include "tarrymq/amqp/field_table.h"
+#include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/queue/queue_handle.h"
+#include "tarrymq/queue/queue_settings.h"
 #include "tarrymq/routing/exchange.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/runtime/process_memory.h"
 #include "tarrymq/runtime/retry_names.h"
+#include "tarrymq/runtime/sandbox_thread.h"
 #include "tarrymq/runtime/shared_value.h"
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/session/vhost_port.h"
@@ -271,5 +277,31 @@ std::string meant_queue(Registry& registry, std::string_view vhost, std::string_
 
 /// Resolves both ends of a binding. The caller does not hold the lock.
 void resolve_ends(Registry& registry, std::string_view vhost, BindingSpec& binding);
+
+/// Counts the changes of the parameters of links and of the set of federated queues. The links'
+/// thread reads it without the registry's lock.
+inline std::atomic<uint64_t> link_change_count{0};
+
+inline bool is_federation_key(const std::pair<std::string, FieldValue>& entry) {
+  return entry.first.starts_with("federation-upstream");
+}
+inline bool federates(const FieldTable& policy) {
+  return std::ranges::any_of(policy.entries, is_federation_key);
+}
+inline void note_if_federated(const QueueIdentity& queue, const FieldTable& policy) {
+  if (!queue.exclusive && federates(policy)) ++link_change_count;
+}
+
+/// Definitions stay until somebody deletes them, so they must stop growing well below the alarm.
+/// Their claims are estimates, so the measured level counts too.
+inline bool definitions_may_grow() {
+  return SandboxThread::definitions().left() > 0 && !process_memory.reached(MemoryLevel::refusing);
+}
+
+/// The setting comes first, because a long name cuts off the end of a reply text.
+inline PeerError no_memory_for(const std::string& what) {
+  return PeerError::precondition_failed("memory_limit_bytes leaves no room for a new " + what +
+                                        ": delete unused definitions or raise the limit");
+}
 
 }  // namespace tarry

@@ -1,4 +1,4 @@
-#include "broker/stored/first_definitions.h"
+#include "broker/stored/recovery.h"
 
 #include <utility>
 

@@ -14,7 +14,6 @@
 #include "broker/registry/removal.h"
 #include "broker/registry/schedules.h"
 #include "broker/stored/definition_codec.h"
-#include "broker/stored/first_definitions.h"
 #include "broker/stored/hidden_parameters.h"
 #include "broker/stored/migrate.h"
 #include "broker/stored/stored_patterns.h"

@@ -11,4 +11,7 @@ namespace tarry {
 /// Blocks; the shards run. A store that is new gets the vhost "/" and the default user.
 Result<void, std::string> recover_broker(Core& core);
 
+/// Gives a new store the default vhost and user. It blocks until they are durable.
+void make_first_definitions(Core& core);
+
 }  // namespace tarry

@@ -5,7 +5,6 @@
 #include "broker/moves/desk.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"

@@ -1,10 +1,10 @@
 #include <algorithm>
+#include <shared_mutex>
 
 #include "broker/moves/desk.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/protected_queue.h"
 #include "broker/policy/queue_retry.h"
-#include "broker/registry/definition_memory.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
@@ -89,6 +89,28 @@ Result<void, PeerError> check_repeated(const QueueEntry& entry, const QueueDecla
   const FieldValue* given = declare.arguments.find(kInitialOffset);
   const FieldValue* kept = stored.find(kInitialOffset);
   if (given && !(kept && kept->equivalent(*given))) log_unused_initial_offset(entry);
+  return {};
+}
+
+/// Only its owner can have bound an exclusive queue.
+Result<void, PeerError> check_subscriptions(const Vhost& vhost, const Login* login,
+                                            const QueueEntry& entry) {
+  if (const std::string* stream = entry.stream_source()) {
+    if (auto right = check_right(vhost, login, Right::read, "queue", *stream); !right) return right;
+  }
+  const auto queue = Destination::to_queue(entry.handle->id, entry.identity().name);
+  for (const std::string& source : entry.sources.view()) {
+    if (auto right = check_right(vhost, login, Right::read, "exchange", source); !right)
+      return right;
+    const Exchange* exchange = vhost.find_exchange(source);
+    if (!exchange || exchange->spec().type != ExchangeType::topic ||
+        (!login->token && !vhost.topic_rights.contains(login->user)))
+      continue;
+    for (const Binding& binding : exchange->bindings_to(queue)) {
+      if (auto right = check_topic_right(vhost, login, Right::read, source, binding.key); !right)
+        return right;
+    }
+  }
   return {};
 }
 
@@ -506,6 +528,22 @@ void VhostFace::purge_queue_as(const Actor& actor, std::string queue, std::share
                                                         how->undo});
   };
   (*entry)->handle->purge(desk->me(), token, note, how->erase);
+}
+
+/// Judges an open connection again after its rights have changed.
+Result<void, PeerError> VhostFace::may_stay(const Actor& actor) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const Login& login = *actor.login;
+  if (!vhost_->is_open_to(login.user, login.token.get())) {
+    return PeerError::access_refused("user '" + login.user +
+                                     "' no longer has permissions in vhost '" + name() + "'");
+  }
+  const auto own = vhost_->exclusive.find(actor.connection);
+  if (own == vhost_->exclusive.end()) return {};
+  for (const QueueEntry* entry : own->second.queues) {
+    if (auto allowed = check_subscriptions(*vhost_, &login, *entry); !allowed) return allowed;
+  }
+  return {};
 }
 
 void VhostFace::connection_closed(ConnectionId connection) {
