@@ -6,8 +6,6 @@
 #include "http/api/proven_answer.h"
 #include "http/api/secret_login.h"
 #include "http/json/cluster_view.h"
-#include "http/node/cluster.h"
-#include "http/node/page_login.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
@@ -174,8 +172,7 @@ ManagementApi::ManagementApi(Monitor& monitor, const HttpSettings& settings)
   add_oauth_check_route(router_, context_);
   add_permission_routes(router_, context_);
   add_limit_routes(router_, context_);
-  add_audit_routes(router_, context_);
-  add_timeline_route(router_, context_);
+  add_timeline_routes(router_, context_);
   add_log_routes(router_, context_);
   add_metrics_routes(router_, context_, Access::monitoring);
   add_process_routes(router_, context_);

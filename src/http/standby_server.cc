@@ -2,9 +2,8 @@
 
 #include "http/api/secret_login.h"
 #include "http/json/cluster_view.h"
-#include "http/metrics/cluster_metrics.h"
+#include "http/metrics/metrics.h"
 #include "http/metrics/metrics_series.h"
-#include "http/node/cluster.h"
 #include "http/server/transport.h"
 #include "tarrymq/runtime/version.h"
 

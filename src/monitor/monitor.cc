@@ -2,11 +2,25 @@
 
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/runtime/cluster_control.h"
 
 namespace tarry::monitor {
 
 uint64_t present_ms(Monitor& monitor) {
   return monitor.broker.node->time_of_day().from_broker_ms(monitor.broker.node->now().ceil_ms());
+}
+
+std::string default_cluster_name(const Monitor& monitor, const OverviewInfo& info) {
+  return monitor.settings.cluster == nullptr ? info.cluster_name
+                                             : monitor.settings.cluster->status().cluster;
+}
+
+std::string cluster_name(Monitor& monitor, const OverviewInfo& info) {
+  if (const auto parameter = monitor.broker.parameters->find("", "", kClusterNameParameter)) {
+    const auto value = Json::parse(parameter->value_json, nullptr, false);
+    if (value.is_string()) return value.get<std::string>();
+  }
+  return default_cluster_name(monitor, info);
 }
 
 std::string counted(uint64_t count, const char* one, const char* many) {

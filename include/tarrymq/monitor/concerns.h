@@ -113,6 +113,5 @@ struct Survey {
 /// the concerns' causes are valid until `done` returns.
 void find_queue_concerns(Monitor& monitor, const Survey& survey, const Later& later,
                          TakeConcern take, Answer<void> done);
-void find_exchange_concerns(Monitor& monitor, const Survey& survey, const TakeConcern& take);
 
 }  // namespace tarry::monitor

@@ -37,8 +37,15 @@ struct Monitor {
   std::string notification_problem{};  // why incidents cannot be published, or ""
 };
 
+/// The global parameter in which PUT /api/cluster-name keeps the name, as RabbitMQ does.
+inline constexpr const char* kClusterNameParameter = "cluster_name";
+
 /// Returns the time of day in milliseconds.
 uint64_t present_ms(Monitor& monitor);
+/// It stays the same when another node takes the lead.
+std::string default_cluster_name(const Monitor& monitor, const OverviewInfo& info);
+/// Returns the name that an operator has given the cluster, or else the default name.
+std::string cluster_name(Monitor& monitor, const OverviewInfo& info);
 /// `component` is kQueueAlerts or kExchangeAlerts.
 AlertSettings alert_settings(Monitor& monitor, const char* component, const std::string& vhost,
                              const std::string& name);

@@ -79,6 +79,12 @@ inline Later later_of(const Responder& responder) {
 
 /// Reports whether the body of a get asks only to look at the messages.
 bool get_only_looks(const Request& request);
+/// Tells whether /api/nodes lists a node with exactly this name.
+bool is_known_node(const Context& context, const std::string& name);
+/// Returns the id of the session in the request's cookie, or "" if there is none that counts.
+std::string page_session_of(const Context& context, const Request& head);
+/// Tells whether add_cluster_routes() has added this route.
+bool is_cluster_route(const Route& route);
 
 // One controller a resource; each adds its routes. `context` outlives the router.
 void add_overview_routes(Router& router, Context& context);
@@ -112,13 +118,16 @@ void add_login_attempt_routes(Router& router, Context& context);
 void add_oauth_check_route(Router& router, Context& context);
 void add_permission_routes(Router& router, Context& context);
 void add_limit_routes(Router& router, Context& context);
-void add_audit_routes(Router& router, Context& context);
-void add_timeline_route(Router& router, Context& context);
+void add_timeline_routes(Router& router, Context& context);
 void add_log_routes(Router& router, Context& context);
 void add_metrics_routes(Router& router, Context& context, Access access);
 void add_process_routes(Router& router, Context& context);
 void add_compat_routes(Router& router, Context& context);
 void add_openapi_routes(Router& router, Context& context);
 void add_page_routes(Router& router, Context& context);
+void add_page_login_routes(Router& router, Context& context, const HttpSettings& settings);
+/// Adds /api/cluster and the routes below it, which need no broker. `cluster` is null on a single
+/// node, and outlives the router otherwise.
+void add_cluster_routes(Router& router, ClusterControl* cluster);
 
 }  // namespace tarry::http

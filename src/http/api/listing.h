@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "http/api/name_filter.h"
 #include "http/server/message.h"
+#include "tarrymq/broker/pattern.h"
 #include "tarrymq/runtime/result.h"
 #include "tarrymq/runtime/whole_number.h"
 
@@ -58,6 +58,22 @@ class ObjectWriter {
  private:
   const Fields& fields_;
   Json object_ = Json::object();
+};
+
+/// The `name` parameter of a list: a part of a name or a regular expression, ignoring case. One
+/// filter serves one pass over the names, on one thread.
+class NameFilter {
+ public:
+  /// The error is the reason for a 400.
+  static Result<NameFilter, std::string> parse(const std::string& text, bool is_regex);
+
+  bool matches(std::string_view name);
+  /// Returns the reason for a 400 if the expression took too long, so that the pass missed names.
+  std::optional<std::string> failure() const;
+
+ private:
+  std::string text_;
+  std::optional<PatternScan> scan_;
 };
 
 /// The query of a list: filter, sort, columns, page.

@@ -2,12 +2,10 @@
 #include <string>
 
 #include "http/api/common.h"
-#include "http/metrics/cluster_metrics.h"
 #include "http/metrics/metrics.h"
 #include "http/metrics/object_snapshot.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/management/users.h"
-#include "tarrymq/monitor/cluster_name.h"
 #include "tarrymq/monitor/node_figures.h"
 #include "tarrymq/runtime/limit_hits.h"
 

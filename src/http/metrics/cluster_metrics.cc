@@ -1,8 +1,7 @@
-#include "http/metrics/cluster_metrics.h"
-
 #include <algorithm>
 
 #include "http/json/cluster_view.h"
+#include "http/metrics/metrics.h"
 #include "tarrymq/runtime/version.h"
 
 namespace tarry::http {

@@ -9,6 +9,7 @@
 #include "http/metrics/metrics_text.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/monitor/stream_looks.h"
+#include "tarrymq/runtime/cluster_control.h"
 
 namespace tarry::http {
 
@@ -22,6 +23,13 @@ void put_broker_metrics(MetricsText& out, Context& context, const OverviewInfo& 
 /// Appends the login attempts of each address and user name, if they are selected.
 void add_login_source_series(Management& broker, const MetricSelection& selection,
                              std::vector<MetricSeries>& out);
+
+// The Prometheus metrics that need no broker.
+
+void put_cluster_metrics(MetricsText& out, const ClusterStatus& status);
+/// Writes the two metrics whose labels give the version and the names of the node and the cluster.
+void put_own_identity(MetricsText& out, std::string_view version, std::string_view node,
+                      std::string_view cluster);
 
 // The Prometheus metrics of connections and channels.
 

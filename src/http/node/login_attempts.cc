@@ -1,6 +1,5 @@
 // Counts of login attempts.
 #include "http/api/common.h"
-#include "http/node/nodes.h"
 #include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {

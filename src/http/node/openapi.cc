@@ -3,7 +3,6 @@
 #include <map>
 
 #include "http/api/common.h"
-#include "http/node/cluster.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/text.h"
 

@@ -4,8 +4,8 @@
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/parameters.h"
-#include "tarrymq/monitor/cluster_name.h"
 #include "tarrymq/oauth/grant.h"
+#include "tarrymq/runtime/cluster_control.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/version.h"
 

@@ -4,7 +4,6 @@
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
-#include "http/node/nodes.h"
 #include "tarrymq/broker/management/permissions.h"
 
 namespace tarry::http {

@@ -9,7 +9,6 @@
 #include <thread>
 #include <utility>
 
-#include "http/server/core.h"
 #include "http/server/http_connection.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/limit_hits.h"

@@ -3,7 +3,6 @@
 #include "monitor/timeline/chat_text.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/management/exchanges.h"
-#include "tarrymq/monitor/cluster_name.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/log.h"
 

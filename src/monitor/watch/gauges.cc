@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cmath>
+#include <span>
 
 namespace tarry::monitor {
 namespace {
@@ -14,6 +15,14 @@ constexpr double kToleratedAtFirst = 0.1;
 /// A raised gauge falls after a run of good outcomes in which it would have expected so many bad
 /// ones.
 constexpr double kRecoveryOutcomes = 5;
+
+// The codes are stored. They cover 2^-16 to 2^48, in steps of less than a thousandth.
+constexpr double kCodesPerDoubling = 1024, kLeastExponent = -16;
+
+uint16_t code_of(double peak) {
+  const double code = std::ceil((std::log2(peak) - kLeastExponent) * kCodesPerDoubling);
+  return static_cast<uint16_t>(std::clamp(code, 1.0, double{UINT16_MAX}));
+}
 
 void learn_share(ShareGauge& gauge, const Moment& moment, const ShareGauge::Rule& rule) {
   const bool is_of_first_day = gauge.block_began_ms < moment.first_day_end_ms;
@@ -35,6 +44,29 @@ void learn_share(ShareGauge& gauge, const Moment& moment, const ShareGauge::Rule
 }
 
 }  // namespace
+
+void Usual::note_calm(double peak) { calm[0] = std::max(calm[0], code_of(peak)); }
+
+void Usual::note_alarm(double peak) {
+  const auto least = std::ranges::min_element(alarms);
+  if (code_of(peak) < *least) return;
+  *least = code_of(peak);
+  alarm_ages.at(static_cast<size_t>(least - alarms.begin())) = 0;
+}
+
+void Usual::begin_day() {
+  std::shift_right(calm.begin(), calm.end(), 1);
+  calm[0] = 0;
+  for (size_t i = 0; i < alarms.size(); ++i) {
+    if (alarms[i] != 0 && ++alarm_ages[i] >= kDays) alarms[i] = 0;
+  }
+}
+
+double Usual::value(size_t skipped_days) const {
+  const uint16_t code =
+      std::max(std::ranges::max(std::span(calm).subspan(skipped_days)), std::ranges::min(alarms));
+  return code == 0 ? 0 : std::exp2(code / kCodesPerDoubling + kLeastExponent);
+}
 
 void WaitGauge::observe(const Moment& moment, const Reading& reading) {
   // Half of a troubled peak is still trouble, and must not be learnt as a stretch of its own.
