@@ -3,8 +3,6 @@
 import { store } from './lib.js';
 
 function parse() {
-  // Bookmarks may still have the earlier address of the failures, whose other parameters would now be taken for a filter.
-  if (/^#\/?dead-letters($|\?)/.test(location.hash)) history.replaceState(null, '', location.hash.includes('tab=redrives') ? '#/failures?tab=redrives' : '#/failures');
   const text = location.hash.replace(/^#\/?/, '');
   const [way, search = ''] = text.split(/\?(.*)/s);
   const decode = (part) => {
