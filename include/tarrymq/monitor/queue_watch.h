@@ -37,7 +37,7 @@ struct Harm {
 };
 
 /// Knows what is usual for one queue, and finds out whether its work waits much longer, fails much
-/// more often or is lost much more often than that (http/README.md, "What needs action"). It has
+/// more often or is lost much more often than that (monitor/README.md, "What needs action"). It has
 /// no pointers, so a request can look at a copy, and only the recorder keeps what it has learnt.
 struct QueueWatch {
   /// Says whether a queue has workers and work, without which it needs no watch.
