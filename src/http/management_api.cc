@@ -31,15 +31,9 @@ Response unauthorised(const Request& head, std::string_view hint = {}) {
 }
 
 /// User and password of a Basic authorization field; none if it is another scheme or malformed.
-std::optional<std::pair<std::string, std::string>> basic_credentials(std::string_view field) {
-  constexpr std::string_view kScheme = "basic ";
-  if (field.size() < kScheme.size() ||
-      !boost::beast::iequals(field.substr(0, kScheme.size()), kScheme)) {
-    return std::nullopt;
-  }
-  field.remove_prefix(kScheme.size());
-  while (!field.empty() && field.front() == ' ') field.remove_prefix(1);
-  auto decoded = base64_decode(field);
+std::optional<std::pair<std::string, std::string>> basic_credentials(const Request& head) {
+  const auto encoded = after_scheme(head, "basic ");
+  const auto decoded = encoded ? base64_decode(*encoded) : std::nullopt;
   if (!decoded) return std::nullopt;
   const size_t colon = decoded->find(':');
   if (colon == std::string::npos) return std::nullopt;
@@ -219,8 +213,8 @@ void ManagementApi::admit(Request& head, Admitted done) {
       done(Response::error(401, "not_authorised", check.problem), {});
     });
   }
-  auto credentials = basic_credentials(head.authorization);
-  if (const auto token = bearer_token(head); token && context_.takes_tokens())
+  auto credentials = basic_credentials(head);
+  if (const auto token = after_scheme(head, "bearer "); token && context_.takes_tokens())
     credentials.emplace("", *token);
   if (!credentials) {
     // Many clients send credentials only after a challenge, so a missing header is no failure.

@@ -11,16 +11,14 @@
 namespace tarry::monitor {
 namespace {
 
-const SystemClock& stats_clock() {
-  static const SystemClock clock;  // for rates only: nothing here is due
-  return clock;
-}
-
 int64_t as_value(uint64_t v) { return static_cast<int64_t>(v); }
 
 }  // namespace
 
-SteadyTime stats_now() { return stats_clock().steady_now(); }
+SteadyTime stats_now() {
+  static const SystemClock clock;  // for rates only: nothing here is due
+  return clock.steady_now();
+}
 
 uint64_t messages_waiting(const QueueNumbers& numbers) {
   return numbers[Figure::delayed] - std::min(numbers[Figure::delayed], numbers[Figure::planned]);

@@ -13,15 +13,12 @@ constexpr uint64_t kPageSizeMax = 10'000;
 
 const Json* at_path(const Json& object, std::string_view path) {
   const Json* here = &object;
-  while (true) {
-    if (!here->is_object()) return nullptr;
-    const size_t dot = path.find('.');
-    const auto found = here->find(std::string(path.substr(0, dot)));
+  for (const std::string_view key : split(path, ".")) {
+    const auto found = here->find(key);  // Only an object finds anything.
     if (found == here->end()) return nullptr;
     here = &*found;
-    if (dot == std::string_view::npos) return here;
-    path = path.substr(dot + 1);
   }
+  return here;
 }
 
 void copy_path(const Json& from, Json& to, std::string_view path) {
@@ -246,20 +243,9 @@ Result<ListQuery, std::string> ListQuery::parse(const Request& request) {
   }
   query.sort = request.query_text("sort");
   const std::string columns = request.query_text("columns");
-  for (const std::string_view column : items_of(columns, ","))
-    if (!column.empty()) query.columns.emplace_back(column);
+  for (const std::string_view column : items_of(columns, ",")) query.columns.emplace_back(column);
   query.sort_reverse = request.query_flag("sort_reverse");
   return query;
-}
-
-Response list_response(const Request& request, const Listing& listing) {
-  ListWriter writer(request, listing);
-  while (!writer.prepare()) {
-  }
-  Response response = writer.take();
-  while (response.status == 200 && writer.write(response.body)) {
-  }
-  return response;
 }
 
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing) {
@@ -277,7 +263,13 @@ Response list_response(const Request& request, const std::vector<Json>& objects)
                                                            : kNone;
   };
   listing.render = [&](size_t i, const Fields&) { return objects[i]; };
-  return list_response(request, listing);
+  ListWriter writer(request, listing);
+  while (!writer.prepare()) {
+  }
+  Response response = writer.take();
+  while (response.status == 200 && writer.write(response.body)) {
+  }
+  return response;
 }
 
 Response object_response(const Request& request, const std::function<Json(const Fields&)>& render) {

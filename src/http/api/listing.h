@@ -51,7 +51,7 @@ class ObjectWriter {
   }
   /// Null for "": RabbitMQ's way of saying "none".
   void put_name_or_null(const char* name, const std::string& value) {
-    if (fields_.wants(name)) object_[name] = value.empty() ? Json() : Json(value);
+    if (fields_.wants(name)) object_[name] = text_or_null(value);
   }
   Json take() { return std::move(object_); }
 
@@ -121,12 +121,10 @@ Listing listing_of(std::vector<Row> rows, Name name, Render render) {
 
 /// The whole answer: filters by name, sorts, cuts the page, renders what is on it.
 /// For example 250 things, page=3: {"items": 50, "item_count": 50, "page_count": 3,
-/// "filtered_count": 250, ...}.
-Response list_response(const Request& request, const Listing& listing);
-/// The same for what may be long: worked on and written in slices of some milliseconds, so that
+/// "filtered_count": 250, ...}. It is worked on and written in slices of some milliseconds, so that
 /// other requests are served in between.
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing);
-/// The same over a few objects that are there already.
+/// The same at once, over a few objects that are there already.
 Response list_response(const Request& request, const std::vector<Json>& objects);
 /// One object, with `columns` applied.
 Response object_response(const Request& request, const std::function<Json(const Fields&)>& render);

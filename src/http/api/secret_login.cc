@@ -8,13 +8,12 @@
 
 namespace tarry::http {
 
-std::optional<std::string_view> bearer_token(const Request& head) {
-  constexpr std::string_view kScheme = "bearer ";
-  std::string_view token = head.authorization;
-  if (!boost::beast::iequals(token.substr(0, kScheme.size()), kScheme)) return std::nullopt;
-  token.remove_prefix(kScheme.size());
-  while (token.starts_with(' ')) token.remove_prefix(1);
-  return token;
+std::optional<std::string_view> after_scheme(const Request& head, std::string_view scheme) {
+  std::string_view rest = head.authorization;
+  if (!boost::beast::iequals(rest.substr(0, scheme.size()), scheme)) return std::nullopt;
+  rest.remove_prefix(scheme.size());
+  while (rest.starts_with(' ')) rest.remove_prefix(1);
+  return rest;
 }
 
 SecretLogin::SecretLogin(const HttpSettings& settings)
@@ -24,12 +23,12 @@ SecretLogin::SecretLogin(const HttpSettings& settings)
       guard_(settings.login_failures_per_minute) {}
 
 bool SecretLogin::is_meant(const Request& head) const {
-  const auto token = bearer_token(head);
+  const auto token = after_scheme(head, "bearer ");
   return token && (oauth_ == nullptr || !oauth_->takes_tokens() || token_in(*token).empty());
 }
 
 void SecretLogin::admit(const Request& head, const Api::Admitted& done) {
-  const std::string_view token = bearer_token(head).value_or("");
+  const std::string_view token = after_scheme(head, "bearer ").value_or("");
   const LoginOrigin from{head.peer_host, head.peer_loopback};
   const SteadyTime now = clock_.steady_now();
   if (guard_.may_try(from, now)) {

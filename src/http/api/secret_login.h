@@ -9,8 +9,8 @@
 
 namespace tarry::http {
 
-/// Returns what follows "Bearer" in the Authorization header.
-std::optional<std::string_view> bearer_token(const Request& head);
+/// Returns what follows a scheme such as "bearer " in the Authorization header.
+std::optional<std::string_view> after_scheme(const Request& head, std::string_view scheme);
 
 /// Admits callers who send the cluster's secret as a bearer token. It delays and limits wrong
 /// guesses like failed logins. Only the server's thread uses it.

@@ -71,7 +71,6 @@ Response get_alerts(Context& context, const Request& request, bool is_queue) {
   const auto target = target_of(context, request, is_queue);
   if (!target) return target.error();
   const AlertSettings settings = present_settings(context, *target);
-  const auto or_null = [](std::optional<uint64_t> ms) { return ms ? Json(*ms) : Json(); };
   Json out{{"muted", settings.muted},
            {"muted_until", or_null(settings.muted_until_ms)},
            {"usual", usual_json(context, *target)}};

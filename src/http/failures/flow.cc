@@ -68,7 +68,7 @@ Json breaker_json(const BreakerLook& breaker, TimeOfDay day) {
   return {{"state", breaker.open ? "open" : "closed"},
           {"opened_at", instant(breaker.opened_ms)},
           {"next_probe_at", instant(breaker.next_probe_ms)},
-          {"last_error", breaker.last_error.empty() ? Json() : Json(breaker.last_error)},
+          {"last_error", text_or_null(breaker.last_error)},
           {"spares", breaker.spares}};
 }
 
@@ -100,7 +100,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"breaker", breaker_json(info.look.breaker, day)},
            {"held", held_json(info, day)}};
   if (!info.rule.empty()) out["rule"]["name"] = info.rule;
-  out["protection"] = info.protection.empty() ? Json() : Json(info.protection);
+  out["protection"] = text_or_null(info.protection);
   out["effective"].update(to_json(info.effective));
   for (const SettingKey& key : kFlowRows) {
     // As for retries, these two have every key, and a setting without a value has no source.
@@ -114,7 +114,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
     out["skipped"].push_back({{"setting", key->name}, {"reason", key->name + (" " + reason)}});
   if (const auto& pause = info.pause) {
     out["pause"] = {
-        {"note", pause->note.empty() ? Json() : Json(pause->note)},
+        {"note", text_or_null(pause->note)},
         {"since", pause->since_ms},
         {"until", pause->until_ms ? Json(day.from_broker_ms(*pause->until_ms)) : Json()}};
   }
@@ -214,17 +214,13 @@ void list_groups(Context& context, std::shared_ptr<Request> request, Responder r
     }
     query.state = static_cast<GroupState>(known - kGroupStates);
   }
+  const auto send = [responder](const GroupAnswer& found) {
+    Json out = Json::array();
+    for (const GroupLook& group : found.groups) out.push_back(group_json(group));
+    responder.send(Response::json(out));
+  };
   context.broker.flows->list_groups(queue_request(*request), query,
-                                    [responder](Result<GroupAnswer, PeerError> found) {
-                                      if (!found)
-                                        return responder.send(error_response(found.error()));
-                                      responder.send_later([groups = std::move(found->groups)] {
-                                        Json out = Json::array();
-                                        for (const GroupLook& group : groups)
-                                          out.push_back(group_json(group));
-                                        return Response::json(out);
-                                      });
-                                    });
+                                    answer_later<GroupAnswer>(responder, send));
 }
 
 void get_group(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -7,6 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry::http {
@@ -51,8 +52,7 @@ Response counted_response(const RedriveStarted& counted) {
   if (counted.missing.empty()) return Response::json(out);
   out["missing"] = counted.missing;
   std::string names;
-  for (const auto& [name, count] : counted.missing)
-    names += (names.empty() ? "'" : ", '") + name + "'";
+  for (const auto& [name, count] : counted.missing) add_listed(names, "'" + name + "'");
   out["reason"] =
       "no such queue: " + names + "; the messages for a missing queue stay where they are";
   return Response::json(out);
@@ -85,8 +85,8 @@ Json redrive_json(Context& context, const Request& asking, const RedriveInfo& in
            {"vhost", info.vhost},
            {"queue", info.queue},
            {"target", request.target.empty() ? "origin" : request.target},
-           {"limit", request.limit ? Json(*request.limit) : Json()},
-           {"rate", request.rate ? Json(*request.rate) : Json()},
+           {"limit", or_null(request.limit)},
+           {"rate", or_null(request.rate)},
            {"filter", filter_json(request.filter, context.broker.node->time_of_day())},
            {"reset_budget", request.reset_budget},
            {"state", info.state},
@@ -107,8 +107,8 @@ Json redrive_json(Context& context, const Request& asking, const RedriveInfo& in
   const ReplayRange& range = *request.replay;
   out["from"] = point_json(range.from);
   out["to"] = point_json(range.to);
-  out["exchange"] = range.exchange ? Json(*range.exchange) : Json();
-  out["routing_key"] = range.routing_key ? Json(*range.routing_key) : Json();
+  out["exchange"] = or_null(range.exchange);
+  out["routing_key"] = or_null(range.routing_key);
   if (range.exchange) out["target"] = nullptr;
   return out;
 }
@@ -164,7 +164,7 @@ void add_redrive_routes(Router& router, Context& context) {
       .body({{"from to", Field::point}, "exchange", "routing_key"})
       .strict_body(options)
       .audit({"queue", "replay", "started a replay of #"});
-  add(kGet, "/api/redrives", list_redrives, "Lists redrives").on(Work::listing).query({kPaging});
+  add.list("/api/redrives", list_redrives, "Lists redrives");
   const char* one = "/api/redrives/{id}";
   add(kGet, one, get_redrive, "Shows a redrive");
   add(kDelete, one, cancel_redrive, "Cancels a redrive")

@@ -10,11 +10,6 @@
 namespace tarry::http {
 namespace {
 
-template <class Value>
-Json or_null(const std::optional<Value>& value) {
-  return value ? Json(*value) : Json();
-}
-
 /// Unlike to_json(), this has a key for every queue argument.
 Json settings_json(const RetryOverride& settings) {
   Json out = to_json(settings);
@@ -31,7 +26,7 @@ Json retry_json(const RetryInfo& info) {
     declared.jitter_percent = 0;
   const RetryOverride effective = info.effective_values();
   Json out{{"enabled", info.enabled},
-           {"unavailable", info.obstacle.empty() ? Json() : Json(info.obstacle)},
+           {"unavailable", text_or_null(info.obstacle)},
            {"declared", settings_json(declared)},
            {"override", to_json(info.changes)},
            {"rule", nullptr},
@@ -39,8 +34,7 @@ Json retry_json(const RetryInfo& info) {
            {"sources", Json::object()},
            {"warnings", info.warnings},
            {"dead_letter_exchange", or_null(info.dead_letter_exchange)},
-           {"dead_letter_problem",
-            info.dead_letter_obstacle.empty() ? Json() : Json(info.dead_letter_obstacle)}};
+           {"dead_letter_problem", text_or_null(info.dead_letter_obstacle)}};
   if (!info.rule.empty()) {
     out["rule"] = to_json(info.rule_settings);
     out["rule"]["name"] = info.rule;
@@ -56,8 +50,8 @@ Json retry_json(const RetryInfo& info) {
     out["effective"][kDeadLetterQueueKey] = info.dead_letter_queue;
     out["sources"][kDeadLetterQueueKey] = info.dead_letter_source;
   }
-  out["dead_letter_rule"] = info.dead_letter_rule.empty() ? Json() : Json(info.dead_letter_rule);
-  out["protection"] = info.protection.empty() ? Json() : Json(info.protection);
+  out["dead_letter_rule"] = text_or_null(info.dead_letter_rule);
+  out["protection"] = text_or_null(info.protection);
   out["holds_dead_letters"] = info.holds_dead_letters;
   if (info.enabled) {
     put_schedule(out, info.effective, effective.limit);
@@ -70,39 +64,28 @@ Json retry_json(const RetryInfo& info) {
 }
 
 Response get_retry(Context& context, const Request& request) {
-  const std::string& vhost = request.capture(0);
-  if (auto refusal = vhost_refusal(context, request, vhost)) return std::move(*refusal);
-  const auto info = context.broker.retries->settings(vhost, request.capture(1));
+  const auto info = context.broker.retries->settings(request.capture(0), request.capture(1));
   if (!info) return error_response(info.error());
   return Response::json(retry_json(*info));
 }
 
-/// Other parameters are ignored, but this one would make the caller believe that nothing changes.
-bool refused_as_dry_run(const Request& request, const Responder& responder) {
-  for (const auto& [key, value] : request.query) {
+void change_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  // Other parameters are ignored, but this one would make the caller believe that nothing changes.
+  for (const auto& [key, value] : request->query) {
     if (!key.starts_with("dry")) continue;
-    responder.send(Response::bad_request(
+    return responder.send(Response::bad_request(
         "an override has no dry run; GET /api/retry-preview shows a schedule"));
-    return true;
   }
-  return false;
-}
-
-void put_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (refused_as_dry_run(*request, responder)) return;
-  auto body = body_object(*request);
-  if (!body) return responder.send(body.error());
-  auto changes = retry_override_from_json(*body);
-  if (!changes) return responder.send(Response::bad_request(changes.error()));
+  std::optional<RetryOverride> changes;
+  if (request->method == Method::put) {
+    const auto body = body_object(*request);
+    if (!body) return responder.send(body.error());
+    const auto given = retry_override_from_json(*body);
+    if (!given) return responder.send(Response::bad_request(given.error()));
+    changes = *given;
+  }
   context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
-                                       *changes,
-                                       no_content_but_losses(context, *request, responder));
-}
-
-void delete_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (refused_as_dry_run(*request, responder)) return;
-  context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
-                                       std::nullopt,
+                                       changes,
                                        no_content_but_losses(context, *request, responder));
 }
 
@@ -144,11 +127,11 @@ void add_retry_routes(Router& router, Context& context) {
   const Routes add{router, context, "Retries"};
   const char* path = "/api/queues/{vhost}/{queue}/retry";
   const Audit audit{"queue", "change", "the retry override", path, "/override"};
-  add(kGet, path, get_retry, "Shows the retry settings, their sources and the schedule");
-  add(kPut, path, put_retry, "Sets or replaces the retry override, which can turn retries on")
+  add(kGet, path, in_vhost(get_retry), "Shows the retry settings, their sources and the schedule");
+  add(kPut, path, change_retry, "Sets or replaces the retry override, which can turn retries on")
       .strict_body(fields_of(kRetryRows))
       .audit(audit);
-  add(kDelete, path, delete_retry, "Removes the retry override").audit(audit);
+  add(kDelete, path, change_retry, "Removes the retry override").audit(audit);
   add(kGet, "/api/retry-preview", preview, "Computes the retry schedule for the given settings")
       .query(fields_of(kRetryRows));
 }

@@ -64,16 +64,15 @@ Json preview_json(const RetryRulePreview& preview) {
   return out;
 }
 
-Result<Listing, Response> list_rules(Context& context, const Request& request) {
-  const auto vhost = listed_vhost(context, request, request.caller.administrator());
-  if (!vhost) return vhost.error();
+Listing list_rules(Context& context, const Request& request) {
   VhostFilter visible(context, request.caller);
   std::vector<RetryRuleState> states;
   RetryRuleOperations& rules = *context.broker.retry_rules;
   if (visible.sees_all()) {
-    states = rules.list(*vhost);
+    states = rules.list(request.scope_vhost);
   } else {
-    for (const VhostInfo& one : context.broker.vhosts->list_without_totals(visible.scope(*vhost)))
+    for (const VhostInfo& one :
+         context.broker.vhosts->list_without_totals(visible.scope(request.scope_vhost)))
       std::ranges::move(rules.list(one.name), std::back_inserter(states));
   }
   return listing_of(
@@ -83,8 +82,6 @@ Result<Listing, Response> list_rules(Context& context, const Request& request) {
 }
 
 Response get_rule(Context& context, const Request& request) {
-  if (auto refusal = vhost_refusal(context, request, request.capture(0)))
-    return std::move(*refusal);
   const auto state = context.broker.retry_rules->find(request.capture(0), request.capture(1));
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
@@ -123,8 +120,6 @@ Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
 }
 
 void put_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-    return responder.send(std::move(*refusal));
   BodyReader reader(*request);
   RetryRuleInfo rule{request->capture(0),
                      request->capture(1),
@@ -158,8 +153,6 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
 }
 
 void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-    return responder.send(std::move(*refusal));
   const std::string &vhost = request->capture(0), &name = request->capture(1);
   const bool dry_run = request->query.size() == 1 && request->query.begin()->first == "dry_run" &&
                        request->query.begin()->second == "true";
@@ -210,13 +203,14 @@ void add_retry_rule_routes(Router& router, Context& context) {
   const Routes add{router, context, "Retries", Access::policymaker};
   const char* path = "/api/retry-rules/{vhost}/{name}";
   const Audit audit{"retry_rule", nullptr, "the retry rule", path, "", kRuleFigures};
-  add.list("/api/retry-rules", list_rules, "Lists retry rules")
+  add.list("/api/retry-rules", in_vhost(list_rules), "Lists retry rules")
       .needs(Access::management)
       .also("/api/retry-rules/{vhost}");
-  add(kGet, path, get_rule, "Shows a retry rule, how many queues it covers and which it skips")
+  add(kGet, path, in_vhost(get_rule),
+      "Shows a retry rule, how many queues it covers and which it skips")
       .on(Work::listing);
-  add(kPut, path, put_rule, "Creates or replaces a retry rule; a dry run only names its queues",
-      "200 201 204")
+  add(kPut, path, in_vhost(put_rule),
+      "Creates or replaces a retry rule; a dry run only names its queues", "200 201 204")
       .on(Work::survey)
       .query({kDryRun})
       .body({{"pattern", Field::text, kRequired},
@@ -229,8 +223,8 @@ void add_retry_rule_routes(Router& router, Context& context) {
       .body(fields_of(kFlowRows))
       .produces("application/json")
       .audit(audit);
-  add(kDelete, path, delete_rule, "Deletes a retry rule; a dry run names what queues would lose",
-      "200 204")
+  add(kDelete, path, in_vhost(delete_rule),
+      "Deletes a retry rule; a dry run names what queues would lose", "200 204")
       .on(Work::survey)
       .query({kDryRun})
       .produces("application/json")

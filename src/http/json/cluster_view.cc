@@ -24,7 +24,7 @@ Json cluster_member_json(const ClusterMember& member) {
               {"copied_bytes", member.copied_bytes},
               {"bytes_to_copy", member.bytes_to_copy},
               {"stalled_ms", member.stalled_ms},
-              {"clock_ahead_ms", member.clock_ahead_ms ? Json(*member.clock_ahead_ms) : Json()},
+              {"clock_ahead_ms", or_null(member.clock_ahead_ms)},
               {"trouble", member.trouble}};
 }
 
@@ -83,7 +83,7 @@ Json cluster_json(const ClusterStatus& status) {
               {"leader", status.leader},
               {"min_in_sync", status.min_in_sync},
               {"format", status.format},
-              {"upgradable_ms", status.upgradable_ms ? Json(*status.upgradable_ms) : Json()},
+              {"upgradable_ms", or_null(status.upgradable_ms)},
               {"confirming", status.confirming},
               {"waiting_for", status.waiting_for},
               {"preference", status.preference},
@@ -93,7 +93,7 @@ Json cluster_json(const ClusterStatus& status) {
               {"etcd_alarms", status.etcd.alarms},
               {"etcd_size_bytes", status.etcd.size_bytes},
               {"etcd_problem", status.etcd.problem},
-              {"lease_age_ms", status.lease_age_ms ? Json(*status.lease_age_ms) : Json()},
+              {"lease_age_ms", or_null(status.lease_age_ms)},
               {"leader_changes", status.leader_changes},
               {"members", std::move(members)}};
 }

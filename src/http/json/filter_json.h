@@ -41,7 +41,7 @@ MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyRe
 MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyReader& reader,
                                    bool& or_held);
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With
-/// `skips_unset`, null counts as absent, and so does "" where the first routes took it that way.
+/// `skips_unset`, null counts as absent, and so does "" for reason, queue and header.
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset);
 Json filter_json(const MessageFilter& filter, TimeOfDay day);
 /// Reads `dry_run`. An action ignores its query and takes null for false, so this fails the reader

@@ -58,8 +58,8 @@ ShownMessage shown_stored(WaitingMessage& message, bool base64) {
   out.erase("redelivered");
   out.erase("message_count");
   out["payload_bytes"] = message.body_bytes;
-  out["task"] = message.task.empty() ? Json() : Json(message.task);
-  out["last_error"] = message.last_error.empty() ? Json() : Json(message.last_error);
+  out["task"] = text_or_null(message.task);
+  out["last_error"] = text_or_null(message.last_error);
   return shown;
 }
 

@@ -211,8 +211,7 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("keeps_jobs", queue.keeps_jobs);
   out.put_name_or_null("retry_rule", queue.retry_rule);
   out.lazy("flow_features", [&] { return flow_features_json(queue.flow.get()); });
-  out.put("dead_letter_exchange",
-          queue.dead_letter_exchange ? Json(*queue.dead_letter_exchange) : Json());
+  out.put("dead_letter_exchange", or_null(queue.dead_letter_exchange));
   out.put_name_or_null("dead_letter_queue", queue.dead_letter_queue);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));
   put_figures(out, context.broker, queue);

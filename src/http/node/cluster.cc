@@ -1,5 +1,4 @@
 // The status of a cluster, and the commands of its operators.
-
 #include "http/api/common.h"
 #include "http/json/cluster_view.h"
 #include "tarrymq/runtime/log.h"

@@ -1,5 +1,4 @@
 // Health checks: 200 {"status": "ok"}, or 503 with a reason.
-
 #include <algorithm>
 
 #include "http/api/common.h"

@@ -1,5 +1,4 @@
 // This node and the other members of its cluster.
-
 #include <unistd.h>
 
 #include <thread>

@@ -1,5 +1,7 @@
 // The pages: "/" is one document, and what it needs is below /assets/<version>/, all of it in this
 // program.
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 
 #include "http/api/common.h"
@@ -16,7 +18,7 @@ constexpr const char* kPagePolicy =
     "base-uri 'none'; frame-ancestors 'none'";
 /// Where the document says that its files are, in the tree; in an answer the version is in its
 /// place.
-constexpr std::string_view kPlaceInTree = "assets/dev/";
+constexpr const char* kPlaceInTree = "assets/dev/";
 
 std::string_view content_type_of(std::string_view path) {
   constexpr std::pair<std::string_view, std::string_view> kTypes[] = {
@@ -33,8 +35,7 @@ std::string_view content_type_of(std::string_view path) {
 
 const AssetBytes* find_asset(std::string_view path) {
   const auto all = page_assets();
-  const auto found = std::find_if(all.begin(), all.end(),
-                                  [&](const AssetBytes& asset) { return asset.path == path; });
+  const auto found = std::ranges::find(all, path, &AssetBytes::path);
   return found == all.end() ? nullptr : &*found;
 }
 
@@ -45,33 +46,21 @@ Response page_answer(std::string_view path, std::string body, const char* cache)
   return response;
 }
 
-std::string document() {
-  const AssetBytes* index = find_asset("index.html");
-  if (index == nullptr)
-    return "<!doctype html><title>TarryMQ</title><p>This program was built without the web "
-           "interface.</p>";
-  std::string text(index->text);
-  const std::string place = "assets/" + std::string(page_assets_version()) + "/";
-  for (size_t at = text.find(kPlaceInTree); at != std::string::npos;
-       at = text.find(kPlaceInTree, at + place.size())) {
-    text.replace(at, kPlaceInTree.size(), place);
-  }
-  return text;
-}
-
 /// A browser may keep what has the version of this program in its path. With another version (a
 /// page that was open while the broker was replaced) it gets what there is now, and keeps it not.
 Response asset(Context&, const Request& request) {
   const std::string path = request.capture(1) + "/" + request.capture(2);
   const AssetBytes* found = find_asset(path);
-  if (found == nullptr || path == "index.html") return Response::not_found();
+  if (found == nullptr) return Response::not_found();
   const bool current = request.capture(0) == page_assets_version();
   return page_answer(path, std::string(found->text),
                      current ? "public, max-age=31536000, immutable" : "no-store");
 }
 
 Response front_page(Context&, const Request&) {
-  static const std::string kDocument = document();
+  static const std::string kDocument =
+      absl::StrReplaceAll(std::string(find_asset("index.html")->text),
+                          {{kPlaceInTree, "assets/" + std::string(page_assets_version()) + "/"}});
   return page_answer("index.html", kDocument, "no-cache");
 }
 

@@ -1,6 +1,5 @@
 // The way of a browser to the provider and back. The broker keeps nothing about a login before it
 // has succeeded, so a change of leader on the way does no harm.
-
 #include <openssl/crypto.h>
 
 #include "http/api/common.h"

@@ -1,4 +1,6 @@
 // The route behind `tarrymqctl protect` and the button on a queue's page.
+#include <absl/strings/str_replace.h>
+
 #include "http/api/auditor.h"
 #include "http/api/common.h"
 #include "http/failures/lost_settings.h"
@@ -21,10 +23,13 @@ using Sentences = std::vector<std::string>;
 
 // -- The sentences that say what a rule does
 
+uint64_t limit_of(const RetryRuleInfo& rule) {
+  return rule.settings.limit.value_or(with_override({}, rule.settings).default_limit());
+}
+
 Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
   const RetrySettings retry = with_override({}, rule.settings);
-  const RetrySchedule schedule =
-      retry_schedule(retry, rule.settings.limit.value_or(retry.default_limit()));
+  const RetrySchedule schedule = retry_schedule(retry, limit_of(rule));
   const FlowSettings flow = flow_settings_of(rule.flow);
   const auto& target = rule.settings.dead_letter_queue;
   Sentences out{schedule.delays_ms.empty()
@@ -104,8 +109,7 @@ Sentences changes_between(const Json& before, const Json& after) {
       const Json value = rule.value(item.key(), Json("none"));
       if (value.is_number() && row && row->values.type == ValueRange::Type::duration)
         return duration_text(value.get<uint64_t>());
-      return value.is_string() ? value.get<std::string>()
-                               : value.dump(-1, ' ', false, Json::error_handler_t::replace);
+      return value.is_string() ? value.get<std::string>() : json_text(value);
     };
     if (shown(before) != shown(after))
       out.push_back(item.key() + ": from " + shown(before) + " to " + shown(after));
@@ -162,19 +166,11 @@ void put_coverage(Json& out, const Protection& plan) {
   out["coverage"] = lines;
 }
 
-uint64_t limit_of(const RetryRuleInfo& rule) {
-  return rule.settings.limit.value_or(with_override({}, rule.settings).default_limit());
-}
-
 /// Puts the rule's delivery limit in place of {limit}, and one more in place of {attempts}.
 std::string with_limit(std::string_view recipe, const RetryRuleInfo& rule) {
   const uint64_t limit = limit_of(rule);
-  std::string text(recipe);
-  for (const auto& [name, number] : {std::pair{"{limit}", limit}, {"{attempts}", limit + 1}}) {
-    for (size_t at = text.find(name); at != text.npos; at = text.find(name, at))
-      text.replace(at, std::string_view(name).size(), std::to_string(number));
-  }
-  return text;
+  return absl::StrReplaceAll(std::string(recipe), {{"{limit}", std::to_string(limit)},
+                                                   {"{attempts}", std::to_string(limit + 1)}});
 }
 
 /// `seen` and `unseen` are the protected queues with and without a failure since the start.
@@ -347,8 +343,6 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
 }
 
 void serve(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (auto refusal = vhost_refusal(context, *request, request->capture(0)))
-    return responder.send(std::move(*refusal));
   BodyReader reader(*request);
   const Framework* framework = read_framework(reader);
   const ProtectRequest asked = read_request(request->capture(0), reader, framework);
@@ -388,7 +382,7 @@ void amend_audit(AuditEvent& event, const Request& request, const Json&, bool) {
 
 void add_protect_route(Router& router, Context& context) {
   const Routes add{router, context, "Retries", Access::policymaker};
-  add(kPut, "/api/protect/{vhost}", protect::serve,
+  add(kPut, "/api/protect/{vhost}", in_vhost(protect::serve),
       "Writes or amends a retry rule with good values, and says what defeats it", "200 201")
       .on(Work::survey)
       .query({kDryRun})

@@ -131,9 +131,7 @@ Listing consumer_listing(Context& context, std::string vhost, std::string queue,
 
 void add_consumer_routes(Router& router, Context& context) {
   const Routes add{router, context, "Connections", Access::any_tag};
-  add(kGet, "/api/consumers", in_vhost(list_consumers, SeesAll::everyone), "Lists consumers")
-      .on(Work::listing)
-      .query({kPaging})
+  add.list("/api/consumers", in_vhost(list_consumers, SeesAll::everyone), "Lists consumers")
       .also("/api/consumers/{vhost}");
 }
 

@@ -81,9 +81,8 @@ void put_chosen_consumer(Json& object, const QueueInfo& queue,
 void send_looked_at(Context& context, const Request& request, const Responder& responder,
                     const QueueInfo& info, QueueLook look, const StatsRange& range,
                     size_t consumers_max) {
-  Json own{
-      {"argument_hints", info.argument_hints},
-      {"head_message_timestamp", look.head_timestamp_s ? Json(*look.head_timestamp_s) : Json()}};
+  Json own{{"argument_hints", info.argument_hints},
+           {"head_message_timestamp", or_null(look.head_timestamp_s)}};
   put_chosen_consumer(own, info, look.consumers);
   look.consumers.resize(std::min(look.consumers.size(), consumers_max));
   look.readers.resize(std::min(look.readers.size(), consumers_max));
@@ -181,10 +180,9 @@ void purge_queue(Context& context, std::shared_ptr<Request> request, Responder r
 void add_queue_routes(Router& router, Context& context) {
   const Routes add{router, context, "Queues"};
   const std::string one = "/api/queues/{vhost}/{name}";
-  add(kGet, "/api/queues", in_vhost(list_queues),
-      "Lists queues, including the internal retry queues")
-      .on(Work::listing)
-      .query({kPaging, kStats, {"disable_stats enable_queue_totals hide_companions", Field::flag}})
+  add.list("/api/queues", in_vhost(list_queues),
+           "Lists queues, including the internal retry queues")
+      .query({kStats, {"disable_stats enable_queue_totals hide_companions", Field::flag}})
       .also("/api/queues/detailed")
       .also("/api/queues/{vhost}");
   add(kGet, one, in_vhost(get_queue), "Shows a queue and its consumers")

@@ -68,10 +68,8 @@ void add_stream_routes(Router& router, Context& context) {
   const std::string stream = "/api/queues/{vhost}/{stream}/";
   const Field offset{"offset", Field::point, kRequired};
   const Audit reader_place{"queue", "change", "the place of the reader '{}'"};
-  add(kGet, stream + "readers", in_vhost(list_readers),
-      "Lists the named readers and fed queues, with their lag")
-      .on(Work::listing)
-      .query({kPaging});
+  add.list(stream + "readers", in_vhost(list_readers),
+           "Lists the named readers and fed queues, with their lag");
   add(kPut, stream + "reader?name", bound(change_stream, move_reader), "Creates or moves a reader",
       "200")
       .strict_body({offset})

@@ -22,6 +22,11 @@ namespace tarry::http {
 
 using Json = nlohmann::json;
 
+template <class Value>
+Json or_null(const std::optional<Value>& value) {
+  return value ? Json(*value) : Json();
+}
+
 enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as get
 
 /// What a handler tells the auditor before it answers.

@@ -33,9 +33,7 @@ void set_pattern(Route& route, std::string_view pattern) {
 
 /// Literal patterns shadow those with braces: "/api/queues/detailed" is no vhost of that name.
 size_t literal_count(const Route& route) {
-  size_t n = 0;
-  for (const auto& segment : route.pattern) n += segment != "{}" ? 1 : 0;
-  return n;
+  return route.pattern.size() - static_cast<size_t>(std::ranges::count(route.pattern, "{}"));
 }
 
 }  // namespace
@@ -82,18 +80,13 @@ Row Row::also(std::string_view pattern) {
 
 Router::Match Router::match(Method method, const std::vector<std::string>& segments) const {
   size_t best = 0;
-  bool known = false;
   for (const Route& route : routes_) {
-    if (!fits(route, segments)) continue;
-    best = std::max(best, literal_count(route));
-    known = true;
+    if (fits(route, segments)) best = std::max(best, literal_count(route));
   }
   Match found;
-  if (!known) return found;
   for (const Route& route : routes_) {
     if (literal_count(route) != best || !fits(route, segments)) continue;
-    if (!found.allow.empty()) found.allow += ", ";
-    found.allow += method_name(route.method);
+    add_listed(found.allow, method_name(route.method));
     if (route.method == Method::get) found.allow += ", HEAD";
     if (route.method != method || found.route != nullptr) continue;
     found.route = &route;

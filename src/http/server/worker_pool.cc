@@ -8,17 +8,6 @@
 namespace tarry::http {
 namespace {
 
-/// An exception releases the request's responder, which answers 500.
-void run_request(WorkerThread& threads, std::function<void()> work) {
-  threads.run([work = std::move(work)] {
-    try {
-      work();
-    } catch (const std::exception& error) {
-      log_for("http")->error("a request failed with an exception: {}", error.what());
-    }
-  });
-}
-
 class PoolSink final : public Responder::Sink {
  public:
   PoolSink(Responder responder, std::shared_ptr<WorkerThread> threads)
@@ -33,10 +22,17 @@ class PoolSink final : public Responder::Sink {
     }
     responder_.send(std::move(response));
   }
+  /// An exception releases the request's responder, which answers 500.
   void run_later(std::function<void()> work) override {
     // The work may answer at once on a worker, and that destroys this sink.
     const std::shared_ptr<WorkerThread> threads = threads_;
-    run_request(*threads, std::move(work));
+    threads->run([work = std::move(work)] {
+      try {
+        work();
+      } catch (const std::exception& error) {
+        log_for("http")->error("a request failed with an exception: {}", error.what());
+      }
+    });
   }
   bool abandoned() const override { return responder_.abandoned(); }
   void hold(std::shared_ptr<void> place) override { responder_.hold(std::move(place)); }
@@ -47,8 +43,6 @@ class PoolSink final : public Responder::Sink {
 };
 
 }  // namespace
-
-void WorkerPool::post(std::function<void()> work) { run_request(*threads_, std::move(work)); }
 
 Responder WorkerPool::adopt(Responder responder) {
   return Responder(std::make_shared<PoolSink>(std::move(responder), threads_));

@@ -11,7 +11,7 @@ namespace tarry::http {
 
 /// Threads that serve long requests, so that the server's thread stays free for the quick ones.
 /// Work starts in the order in which it was posted. Only the owner may call stop(), and any thread
-/// may call the other functions.
+/// may call adopt().
 class WorkerPool {
  public:
   explicit WorkerPool(size_t threads)
@@ -20,7 +20,6 @@ class WorkerPool {
   WorkerPool(const WorkerPool&) = delete;
   WorkerPool& operator=(const WorkerPool&) = delete;
 
-  void post(std::function<void()> work);
   /// Returns a responder that answers through `responder` and runs its later work in this pool. It
   /// may outlive the pool.
   Responder adopt(Responder responder);
