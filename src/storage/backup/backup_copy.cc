@@ -4,7 +4,6 @@
 #include <array>
 #include <cstring>
 
-#include "storage/backup/backup_target.h"
 #include "storage/format/record_codec.h"
 
 namespace tarry {

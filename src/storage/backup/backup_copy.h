@@ -10,6 +10,11 @@
 
 namespace tarry {
 
+/// Returns "cannot <action> <path>: <cause>", or "" if there is no error.
+inline std::string cannot(const char* action, const std::string& path, const FileError& error) {
+  return error ? std::string("cannot ") + action + " " + path + ": " + error.message() : "";
+}
+
 /// Copies the files of a backup and checks each copy. It has at most two files open.
 ///
 /// It reads every byte and finds holes by their zeros. SEEK_DATA and copy_file_range would be

@@ -165,4 +165,8 @@ void MessageLog::hand_over_all() {
   log.shard.send_removals();
 }
 
+uint32_t BacklogLog::next_segment() const { return log_.writer.next_number(); }
+void BacklogLog::continue_from(uint32_t segment) const { log_.writer.continue_from(segment); }
+KeepProgress BacklogLog::keep_transient() const { return log_.writer.keep_transient(); }
+
 }  // namespace tarry

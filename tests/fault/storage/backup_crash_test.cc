@@ -5,7 +5,7 @@
 #include <chrono>
 #include <thread>
 
-#include "storage/backup/backup_target.h"
+#include "storage/files/data_directory.h"
 #include "storage/rocksdb/rocks_stores_db.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
