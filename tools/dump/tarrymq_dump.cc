@@ -7,9 +7,9 @@
 #include <cinttypes>
 #include <cstdio>
 #include <map>
-#include <optional>
 #include <string>
 
+#include "storage/files/file_calls.h"
 #include "storage/offline/inspect.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/offline/restore.h"
@@ -193,20 +193,10 @@ void print_journal(const JournalSnapshot& journal, Totals& totals) {
   for (const std::string& line : journal.damage()) print_damage(2, line, totals);
 }
 
-/// A missing directory is empty. Returns nothing after printing an error.
-std::optional<std::vector<DirectoryEntry>> entries_of(const std::string& directory,
-                                                      Totals& totals) {
-  auto entries = posix_file_system().list(directory);
-  if (entries.error() == boost::system::errc::no_such_file_or_directory) entries = {};
-  if (entries) return std::move(*entries);
-  print_error("cannot read " + directory + ": " + entries.error().message(), totals);
-  return {};
-}
-
 void print_lane(const std::string& directory, const LogInJournal& log, const Wanted& wanted,
                 Totals& totals) {
-  const auto entries = entries_of(directory, totals);
-  if (!entries) return;
+  const auto entries = list_if_present(posix_file_system(), directory);
+  if (!entries) return print_error(read_failure_text(directory, entries.error()), totals);
   for (const InspectedSegment& segment : inspect_log(posix_file_system(), directory, log))
     print_segment(segment, wanted, totals);
   for (const DirectoryEntry& entry : *entries) {

@@ -513,8 +513,7 @@ void Barrier::update_failures(const std::vector<BarrierLink*>& links, bool was_a
       link->out_of_room = journal_link_.out_of_room;
     if (!link->failing) link->failures = 0;
   }
-  any_failing_ = std::any_of(links.begin(), links.end(),
-                             [](const BarrierLink* link) { return link->failing; });
+  any_failing_ = std::ranges::any_of(links, &BarrierLink::failing);
   out_of_room_ = std::ranges::any_of(links, [](auto* l) { return l->failing && l->out_of_room; });
   causes_.write_failure = any_failing_ ? std::string_view(failure_) : "";
   if (bytes_since_check_ >= DiskAlarm::kBytesPerSpaceCheck) check_free_space();

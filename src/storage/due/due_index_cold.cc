@@ -129,8 +129,7 @@ void DueIndexImpl::read_cold(Cold& cold, const std::shared_ptr<DueChoice>& choic
 void DueIndexImpl::cold_read(uint64_t id, ColdRead& read) {
   if (reading_cold_ != id) return;  // cleared meanwhile
   reading_cold_ = 0;
-  const auto at =
-      std::find_if(cold_.begin(), cold_.end(), [&](const Cold& cold) { return cold.id == id; });
+  const auto at = std::ranges::find(cold_, id, &Cold::id);
   // Some may have vanished with where they were stored.
   size_ -= at->entries.count - read.entries.size() - read.left;
   const uint64_t first_sequence = at->sequence_base + 1;

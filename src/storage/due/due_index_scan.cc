@@ -103,9 +103,7 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
       const auto& erasing = (*self)->erasing_;
       std::erase_if(held,
                     [&](const DueItem& item) { return erasing.contains(item.key().sequence); });
-      held.erase(std::unique(held.begin(), held.end(),
-                             [](const DueItem& a, const DueItem& b) { return a.key() == b.key(); }),
-                 held.end());
+      held.erase(std::ranges::unique(held, {}, &DueItem::key).begin(), held.end());
       if (held.size() > most) held.resize(most);
       done(found_in(held, skip, count), good);
     });
@@ -126,15 +124,13 @@ bool DueIndexImpl::erase_in_order(const DueFound& found) {
 /// Takes those that are there out of `wanted`.
 void DueIndexImpl::erase_in_heap(std::vector<DueFound*>& wanted) {
   if (wanted.empty() || heap_.empty()) return;
-  std::sort(wanted.begin(), wanted.end(),
-            [](const DueFound* a, const DueFound* b) { return a->key() < b->key(); });
+  std::ranges::sort(wanted, {}, &DueFound::key);
   const DueKey first = wanted.front()->key(), last = wanted.back()->key();
   std::vector<bool> seen(wanted.size());
   heap_.for_each_between(first, last, [&](DueItem& item) {
     if (!is_between(item, first, last) || item.dead()) return;
     const DueKey key = item.key();
-    auto at = std::lower_bound(wanted.begin(), wanted.end(), key,
-                               [](const DueFound* f, const DueKey& k) { return f->key() < k; });
+    auto at = std::ranges::lower_bound(wanted, key, {}, &DueFound::key);
     if (at == wanted.end() || (*at)->key() != key) return;
     item.kill();
     seen[static_cast<size_t>(at - wanted.begin())] = true;

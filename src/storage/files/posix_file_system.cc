@@ -16,6 +16,7 @@
 #include <cstdlib>
 #include <fstream>
 
+#include "tarrymq/runtime/descriptor.h"
 #include "tarrymq/runtime/disk_space.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/process_memory.h"
@@ -193,13 +194,9 @@ class PosixFile final : public File {
   std::atomic<uint64_t> written_end_{0}, dropped_end_{0};
 };
 
-class PosixLock final : public FileLock {
- public:
-  explicit PosixLock(int fd) : fd_(fd) {}
-  ~PosixLock() override { ::close(fd_); }
-
- private:
-  const int fd_;
+struct PosixLock final : FileLock {
+  explicit PosixLock(Descriptor locked) : fd(std::move(locked)) {}
+  const Descriptor fd;
 };
 
 class PosixFileSystem final : public FileSystem {
@@ -252,16 +249,12 @@ class PosixFileSystem final : public FileSystem {
       }
       entries.push_back({std::move(name), directory});
     }
-    std::sort(entries.begin(), entries.end(),
-              [](const auto& a, const auto& b) { return a.name < b.name; });
+    std::ranges::sort(entries, {}, &DirectoryEntry::name);
     return entries;
   }
   FileError sync_directory(const std::string& path) override {
-    int fd = ::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
-    if (fd < 0) return last_error();
-    FileError error = result_of(::fsync(fd));
-    ::close(fd);
-    return error;
+    const Descriptor fd(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    return fd ? result_of(::fsync(fd.get())) : last_error();
   }
   bool syncfs_is_reliable(const std::string& path) const override {
     utsname system{};
@@ -274,14 +267,9 @@ class PosixFileSystem final : public FileSystem {
     return disk_space_of(st).free_bytes;
   }
   Result<std::unique_ptr<FileLock>> lock(const std::string& path) override {
-    int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0640);
-    if (fd < 0) return last_error();
-    if (::flock(fd, LOCK_EX | LOCK_NB) != 0) {
-      FileError error = last_error();
-      ::close(fd);
-      return error;
-    }
-    return std::make_unique<PosixLock>(fd);
+    Descriptor fd(::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0640));
+    if (!fd || ::flock(fd.get(), LOCK_EX | LOCK_NB) != 0) return last_error();
+    return std::make_unique<PosixLock>(std::move(fd));
   }
 };
 

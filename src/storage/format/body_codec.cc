@@ -3,9 +3,9 @@
 #include <fmt/core.h>
 
 #include <algorithm>
-#include <charconv>
 
 #include "storage/format/record_codec.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -33,11 +33,7 @@ uint32_t body_size_in_file(uint64_t file_bytes) {
 }
 
 std::optional<uint64_t> parse_body_name(const std::string& name) {
-  uint64_t id = 0;
-  const char* end = name.data() + name.size();
-  if (name.size() != kBodyNameDigits || std::from_chars(name.data(), end, id, 16).ptr != end)
-    return {};
-  return id;
+  return name.size() == kBodyNameDigits ? whole_number<uint64_t>(name, 16) : std::nullopt;
 }
 
 FileError BodyEncoder::append(File& file, ByteSpan bytes) {

@@ -47,6 +47,9 @@ struct RecordHead {
   bool has_body_file() const { return (flags & kFlagBodyFile) != 0; }
   /// The bytes behind the header: the body, or the reference to its file.
   uint32_t body_bytes() const { return length - fixed_bytes() - route_bytes - header_bytes; }
+  /// These say how far it is to the next head of the segment.
+  uint32_t covered_bytes() const { return kind == RecordKind::skip ? header_bytes : length; }
+  uint32_t covered_ordinals() const { return kind == RecordKind::skip ? ttl_ms : 1; }
 };
 
 inline RecordHead load_head(const std::byte* p) {

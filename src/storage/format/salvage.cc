@@ -38,7 +38,7 @@ size_t end_of_records(ByteSpan file, size_t at, uint32_t seed) {
   while (at < file.size()) {
     const auto head = check_record(file.subspan(at), seed);
     if (!head) return at;
-    at += head->kind == RecordKind::skip ? head->header_bytes : head->length;
+    at += head->covered_bytes();
   }
   return file.size();
 }

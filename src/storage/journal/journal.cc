@@ -200,8 +200,7 @@ FileError Journal::sync() {
   if (FileError error = active_->sync_data()) {
     (void)failed("sync", file.path(), error);
     written_bytes_ = 0;
-    const ByteSpan again(confirmed);
-    if (confirmed.empty() || active_->pwritev({&again, 1}, synced_end_)) abandon_file();
+    if (confirmed.empty() || write_at(*active_, confirmed, synced_end_)) abandon_file();
     return error;
   }
   synced_end_ = static_cast<uint32_t>(file.end + written_bytes_);

@@ -25,8 +25,7 @@ Segment* LogContext::find(uint32_t number) const {
   if (segments.back()->number == number) return segments.back().get();
   const size_t guess = number - segments.front()->number;  // right unless there are gaps
   if (guess < segments.size() && segments[guess]->number == number) return segments[guess].get();
-  auto it = std::lower_bound(segments.begin(), segments.end(), number,
-                             [](const auto& s, uint32_t n) { return s->number < n; });
+  auto it = std::ranges::lower_bound(segments, number, {}, &Segment::number);
   return it != segments.end() && (*it)->number == number ? it->get() : nullptr;
 }
 

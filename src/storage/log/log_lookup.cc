@@ -116,8 +116,7 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
     at_ordinal = 0;
     at_offset = kFileHeaderBytes;
   }
-  auto behind = std::upper_bound(segment.chunks.begin(), segment.chunks.end(), ordinal,
-                                 [](uint32_t o, const Chunk* c) { return o < c->first_ordinal; });
+  auto behind = std::ranges::upper_bound(segment.chunks, ordinal, {}, &Chunk::first_ordinal);
   if (behind != segment.chunks.begin()) {
     const Chunk& chunk = **(behind - 1);
     start_from(chunk.first_ordinal, chunk.start);
@@ -153,13 +152,8 @@ Fetch LogReader::resolve(Segment& segment, uint32_t ordinal, uint32_t& offset,
       segment.look_ups.get().mark({at_ordinal, at_offset});
       marked = at_offset;
     }
-    if (at.head.kind == RecordKind::skip) {
-      at_ordinal += at.head.ttl_ms;
-      at_offset += at.head.header_bytes;
-    } else {
-      ++at_ordinal;
-      at_offset += at.head.length;
-    }
+    at_ordinal += at.head.covered_ordinals();
+    at_offset += at.head.covered_bytes();
   }
   if (reached) *reached = {at_ordinal, at_offset};
   if (at_ordinal != ordinal) return Fetch::none;  // inside of what was never written
@@ -271,8 +265,7 @@ Fetch LogReader::next_fresh_in(Segment& segment, const Position& from, Fetched& 
 }
 
 Fetch LogReader::next_recovered(TtlSearch& search, Fetched& out) {
-  auto it = std::lower_bound(log_.segments.begin(), log_.segments.end(), search.from.segment,
-                             [](const auto& s, uint32_t n) { return s->number < n; });
+  auto it = std::ranges::lower_bound(log_.segments, search.from.segment, {}, &Segment::number);
   for (; it != log_.segments.end(); ++it) {
     Segment& segment = **it;
     if (!segment.found_ttl) {

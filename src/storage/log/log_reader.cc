@@ -91,8 +91,7 @@ Fetch LogReader::peek_slow(Fetched& out) {
     if (!cursor_.segment) enter(*log_.segments.front());
     Segment& segment = *cursor_.segment;
     if (cursor_.ordinal >= segment.count) {
-      auto it = std::upper_bound(log_.segments.begin(), log_.segments.end(), segment.number,
-                                 [](uint32_t n, const auto& s) { return n < s->number; });
+      auto it = std::ranges::upper_bound(log_.segments, segment.number, {}, &Segment::number);
       if (it == log_.segments.end()) return lost_count();
       enter(**it);
       log_.list_sweep();

@@ -50,7 +50,6 @@ class LogReader {
     first_fresh_ = position;
     first_fresh_ms_ = published_ms;
   }
-  std::string park_error(const Position& position) { return errors_.text_of(position); }
 
   // -- For an owner with an order of its own (log_selection.cc)
 

@@ -53,9 +53,7 @@ std::optional<uint64_t> LogRecovery::size_at_stop(const std::string& path) const
 void LogRecovery::report_vanished(const std::vector<DirectoryEntry>& entries) {
   if (!inventory_ || !options_.durable) return;
   for (const auto& [name, bytes] : *inventory_) {
-    const std::string& wanted = name;  // C++20, but not Clang 14, lets a lambda capture a binding
-    const bool there = std::any_of(entries.begin(), entries.end(),
-                                   [&wanted](const auto& e) { return e.name == wanted; });
+    const bool there = std::ranges::find(entries, name, &DirectoryEntry::name) != entries.end();
     if (there || bytes <= kFileHeaderBytes) continue;
     report_file(options_.directory + "/" + name,
                 "existed at the last stop (" + std::to_string(bytes) + " bytes) but is missing");

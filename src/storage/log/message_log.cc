@@ -109,7 +109,7 @@ bool MessageLog::is_fresh(const Position& position) const {
   return state_->reader.is_fresh(position);
 }
 std::string MessageLog::park_error(const Position& position) {
-  return state_->reader.park_error(position);
+  return state_->reader.texts().text_of(position);
 }
 
 void MessageLog::set_size_watcher(std::function<void()> watcher) {

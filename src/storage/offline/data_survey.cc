@@ -13,8 +13,7 @@ namespace tarry {
 Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
   FileSystem& files = posix_file_system();
   const auto found = files.status(data_dir + "/" + kRocksDirectoryName);
-  if (!found && (found.error() == boost::system::errc::no_such_file_or_directory ||
-                 found.error() == boost::system::errc::not_a_directory))
+  if (is_absent(found.error()) || found.error() == boost::system::errc::not_a_directory)
     return data_dir + " holds no data of a broker; name the right directory with --data-dir";
   DataSurvey survey;
   std::string error;

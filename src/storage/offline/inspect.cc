@@ -1,9 +1,6 @@
 #include "storage/offline/inspect.h"
 
 #include <algorithm>
-#include <array>
-#include <cinttypes>
-#include <cstdio>
 #include <map>
 #include <optional>
 #include <utility>
@@ -141,15 +138,13 @@ class SegmentInspector {
         at = next;
         continue;
       }
-      out_.ordinals = head->ordinal + 1;
+      out_.ordinals = head->ordinal + head->covered_ordinals();
       if (head->kind == RecordKind::skip) {
-        out_.skipped += head->ttl_ms;
-        out_.ordinals = head->ordinal + head->ttl_ms;
-        at += head->header_bytes;
-        continue;
+        out_.skipped += head->covered_ordinals();
+      } else {
+        add_record(bytes.subspan(at, head->length), *head, static_cast<uint32_t>(at));
       }
-      add_record(bytes.subspan(at, head->length), *head, static_cast<uint32_t>(at));
-      at += head->length;
+      at += head->covered_bytes();
     }
   }
 
@@ -301,11 +296,8 @@ std::optional<InspectedSegment> inspect_segment(FileSystem& files, const std::st
 Result<LogNames, std::string> list_logs(FileSystem& files, const std::string& data_dir,
                                         const JournalIndex& journal) {
   LogNames logs;
-  for (const SegmentKey& segment : journal.segments()) {
-    std::array<char, sizeof segment.queue_id * 2 + 1> name{};
-    (void)std::snprintf(name.data(), name.size(), "%016" PRIx64, segment.queue_id);
-    logs[name.data()].lanes.insert(std::to_string(segment.lane));
-  }
+  for (const SegmentKey& segment : journal.segments())
+    logs[queue_directory_name(segment.queue_id)].lanes.insert(std::to_string(segment.lane));
   const std::string top = data_dir + "/queues";
   const auto queues = files.list(top);
   if (!queues) return read_failure_text(top, queues.error());

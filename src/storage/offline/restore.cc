@@ -97,8 +97,7 @@ class SegmentRestorer {
     const auto key = [](const SegmentMember& m) {
       return std::tuple(m.header.ack_log, m.header.part, !m.aside);
     };
-    std::sort(members_.begin(), members_.end(),
-              [&](const auto& a, const auto& b) { return key(a) < key(b); });
+    std::ranges::sort(members_, {}, key);
     for (SegmentMember& m : members_) (m.header.ack_log ? acks_ : records_).push_back(&m);
   }
 

@@ -85,7 +85,7 @@ std::string SegmentDigest::read_records(StreamReader records) {
     const bool is_message = head->kind == RecordKind::record && lasts &&
                             head->ordinal < gone_.size() && !gone_[head->ordinal];
     if (is_message) add_record(records, at, *head);
-    at += std::min(end - at, head->kind == RecordKind::skip ? head->header_bytes : head->length);
+    at += std::min(end - at, head->covered_bytes());
   }
   return records.failure();
 }

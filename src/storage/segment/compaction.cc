@@ -122,8 +122,7 @@ Result<uint64_t> Compaction::punch() {
     std::byte head[kHeadBytes];
     encode_skip(head, range.ordinals.first, range.ordinals.count, range.end - range.offset,
                 files->seed());
-    const ByteSpan piece(head);
-    if (FileError error = (*file)->pwritev({&piece, 1}, range.offset)) return error;
+    if (FileError error = write_at(**file, head, range.offset)) return error;
   }
   if (files->durable) {  // No start reads the others.
     const bool was_synced = event_sync == EventSync::none;

@@ -1,31 +1,18 @@
 #include "storage/segment/segment_survey.h"
 
 #include <algorithm>
-#include <charconv>
 #include <utility>
 
 #include "storage/segment/record_scanner.h"
 #include "storage/segment/segment_files.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
-namespace {
-
-template <class Number>
-std::optional<Number> directory_number(const DirectoryEntry& entry, int base) {
-  Number number = 0;
-  const char* end = entry.name.data() + entry.name.size();
-  const auto parsed = std::from_chars(entry.name.data(), end, number, base);
-  if (!entry.directory || parsed.ptr != end || parsed.ec != std::errc{}) return {};
-  return number;
-}
-
-}  // namespace
 
 uint32_t end_of_intact(RecordScanner& scanner, uint32_t at, uint32_t end) {
   const auto head = scanner.whole_record(at);
   if (!head || head->kind == RecordKind::footer) return 0;
-  const uint32_t bytes = head->kind == RecordKind::skip ? head->header_bytes : head->length;
-  return bytes <= end - at ? at + bytes : 0;
+  return head->covered_bytes() <= end - at ? at + head->covered_bytes() : 0;
 }
 
 Result<std::vector<SurveyedSegment>, StoreFailure> SegmentSurvey::run() {
@@ -35,8 +22,8 @@ Result<std::vector<SurveyedSegment>, StoreFailure> SegmentSurvey::run() {
   const auto queues = files_.list(data_dir_ + "/queues");
   if (!queues) return read_failure(data_dir_ + "/queues", queues.error());
   for (const DirectoryEntry& entry : *queues) {
-    const auto id = directory_number<uint64_t>(entry, 16);
-    if (!id || entry.name != queue_directory_name(*id)) continue;
+    const auto id = whole_number<uint64_t>(entry.name, 16);
+    if (!entry.directory || !id || entry.name != queue_directory_name(*id)) continue;
     queue_directories_.insert(*id);
     if (const Outcome outcome = list_queue(*id, logs); !outcome) return outcome.error();
   }
@@ -59,8 +46,8 @@ SegmentSurvey::Outcome SegmentSurvey::list_queue(uint64_t id, Logs& logs) {
   const auto lanes = files_.list(directory);
   if (!lanes) return read_failure(directory, lanes.error());
   for (const DirectoryEntry& entry : *lanes) {
-    const auto lane = directory_number<uint8_t>(entry, 10);
-    if (!lane || entry.name != std::to_string(*lane)) continue;
+    const auto lane = whole_number<uint8_t>(entry.name);
+    if (!entry.directory || !lane || entry.name != std::to_string(*lane)) continue;
     auto names = files_.list(directory + "/" + entry.name);
     if (!names) return read_failure(directory + "/" + entry.name, names.error());
     logs[{id, *lane, 0}] = std::move(*names);

@@ -302,8 +302,7 @@ Fetch LogReader::read_on(Segment& segment, StreamCursor& cursor, uint32_t ordina
       continue;
     }
     const RecordHead& head = found.head;
-    const bool is_skip = head.kind == RecordKind::skip;
-    const bool is_wanted = !is_skip && at.ordinal >= ordinal &&
+    const bool is_wanted = head.kind != RecordKind::skip && at.ordinal >= ordinal &&
                            head.published_ms >= cursor.from_ms && !segment.is_gone(at.ordinal);
     if (is_wanted) {
       fill(segment, at.ordinal, at.offset, found, out);
@@ -312,8 +311,8 @@ Fetch LogReader::read_on(Segment& segment, StreamCursor& cursor, uint32_t ordina
       if (fetch == Fetch::pending) return fetch;
       if (fetch == Fetch::none && take_fresh(here, 0)) log_.settle({here, 1});
     }
-    at.ordinal += is_skip ? head.ttl_ms : 1;
-    at.offset += is_skip ? head.header_bytes : head.length;
+    at.ordinal += head.covered_ordinals();
+    at.offset += head.covered_bytes();
     if (is_wanted && fetch == Fetch::ok) return fetch;
   }
   return Fetch::none;
