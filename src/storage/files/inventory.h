@@ -11,8 +11,8 @@ namespace tarry {
 
 /// The files of all logs and their sizes at a clean stop (FORMAT.md "inventory"). With it the next
 /// start notices what no checksum shows: a file that vanished, or one that was cut at the end of a
-/// record. While a store runs, the inventory only names the journal's files. Every release removes
-/// it at a start, so it is never out of date. Not changed after read(): any thread.
+/// record. While a store runs, the inventory only names the journal's files. Every start replaces
+/// or removes it, so it is never out of date. Not changed after read(): any thread.
 class Inventory {
  public:
   using Sizes = std::map<std::string, uint64_t>;  // by file name, bytes

@@ -25,10 +25,10 @@ enum class AckKind : uint8_t {
 };
 
 /// The history of a record's attempts is stored as an error event whose ordinal has this bit. No
-/// segment has such an ordinal, so older releases ignore it.
+/// segment has such an ordinal.
 inline constexpr uint32_t kAttemptsBit = uint32_t{1} << 31;
 
-/// A delivery note is stored as a raise of no records, which older releases ignore.
+/// A delivery note is stored as a raise of no records.
 enum class DeliveryNote : uint8_t {
   undelivered,
   delivered,

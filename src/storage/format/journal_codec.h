@@ -30,7 +30,7 @@ enum class JournalKind : uint8_t {
   applied = 3,         // the segment's files hold everything that earlier records say about it
   remove_segment = 4,  // the segment is gone
   remove_queue = 5,    // all segments of the queue are gone
-  mark = 6,            // says what had been synced; older releases ignore this kind
+  mark = 6,            // says what had been synced
 };
 
 /// The head of a record.
@@ -80,7 +80,7 @@ struct JournalFileName {
   /// It seeds the checksums of the heads. A new name therefore voids everything in a reused file.
   uint32_t seed = 0;
 
-  /// Reports whether a mark follows each commit in the file. Older releases draw only odd seeds.
+  /// Reports whether a mark follows each commit in the file. Older files have only odd seeds.
   bool has_marks() const { return seed % 2 == 0; }
   std::string text() const;
   static std::optional<JournalFileName> parse(const std::string& name);

@@ -31,7 +31,7 @@ class Journal {
   /// Writes the inventory if a file has its first records, or if an earlier attempt has failed. The
   /// latter goes for the manifest too.
   void update_inventory();
-  /// Allows new writes. Before that, releases without a journal can still open the data directory.
+  /// Allows new writes. Call it once the stored format version is one that has a journal.
   void enable() { enabled_ = sizes_.write_bytes > 0; }
   bool enabled() const { return enabled_; }
   const JournalSizes& sizes() const { return sizes_; }

@@ -54,7 +54,7 @@ void Journal::commit_old_marks() {
   if (marks_wait_ && std::exchange(marks_are_old_, true)) take_marks();
 }
 
-/// Older releases know no marks, and would use the records that this start has left out.
+/// Removes the records behind a hole, which this start has left out, so that no other uses them.
 void Journal::cut_torn_files() {
   for (const auto& file : index_.files()) {
     if (!std::exchange(file->torn, false)) continue;

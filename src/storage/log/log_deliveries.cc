@@ -76,8 +76,7 @@ bool MessageLog::was_admitted(const Position& position) const {
   return segment && segment->notes.admitted.test(position.ordinal);
 }
 
-/// Urgent records stay in their place in the log. A delivery note marks them, so a release that
-/// does not know the note finds every record, in the order of arrival.
+/// Urgent records stay in their place in the log, and a delivery note marks them.
 void MessageLog::mark_urgent(const Position& position) {
   state_->put_note(*state_->find(position.segment), position.ordinal, DeliveryNote::urgent);
   may_have_urgent_ = true;

@@ -210,7 +210,7 @@ void ReplicaStore::begin_comparison(std::string failure) {
   if (definitions_) note(definitions_->begin_comparison(*writer_));
   segments_.begin_comparison(*writer_);
   bodies_.begin_comparison(*writer_);
-  // Version 2 of the link protocol includes these two entries, which have no content.
+  // A leader of version 0.21 fetches and replaces ack logs only after these two entries.
   writer_->add({.kind = ChangeKind::answers_fetches});
   writer_->add({.kind = ChangeKind::replaces_acks});
   writer_->add({.kind = ChangeKind::holdings_end}, as_bytes(failure));

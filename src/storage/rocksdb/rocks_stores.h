@@ -35,7 +35,7 @@ struct RocksOptions {
   ReadAlarm* read_alarm = nullptr;
   /// Is told why a write of definitions failed, and "" when one succeeds again.
   std::function<void(const std::string&)> on_write_failure = [](const std::string&) {};
-  /// Is called once the stored format version keeps older releases from opening the directory.
+  /// Is called once the stored format version is the current one, which allows a journal.
   std::function<void()> on_current_format = [] {};
   /// Gets each group of changes as RocksDB encodes it, after it was written and before any of its
   /// waiters run. The number is the database's last sequence number.

@@ -134,7 +134,7 @@ bool Manifest::has_files_of(uint64_t queue_id) const {
 Manifest::Verdict Manifest::check(const std::string& data_dir, const JournalIndex& journal,
                                   const Ends& found, uint64_t definitions) const {
   if (!place_) return {};
-  // An older release does not write the file again before it retires records.
+  // The file is out of date if an older release has retired records without writing it again.
   if (!journal.files().empty() &&
       sequence_precedes(place_->file, journal.files().front()->name().sequence))
     return {};
