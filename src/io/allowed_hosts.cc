@@ -1,9 +1,6 @@
 #include "tarrymq/io/allowed_hosts.h"
 
-#include <netinet/in.h>
-
 #include <algorithm>
-#include <cstring>
 
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/uri.h"
@@ -20,15 +17,6 @@ constexpr std::string_view kNeverAllowed =
     "169.254.0.0/16,fe80::/10,100.100.100.200,168.63.129.16,192.0.0.192,fd00:c1::a9fe:a9fe,"
     "fd00:ec2::/32,fd20:ce::254";
 constexpr std::string_view kThisMachine = "127.0.0.0/8,0.0.0.0/8,::/127";
-
-Ip ip_of(const SocketAddress& address) {
-  sockaddr_in v4{};
-  sockaddr_in6 v6{};
-  std::memcpy(&v4, &address.storage, sizeof v4);
-  std::memcpy(&v6, &address.storage, sizeof v6);
-  if (v4.sin_family == AF_INET) return boost::asio::ip::address_v4(ntohl(v4.sin_addr.s_addr));
-  return unmapped(boost::asio::ip::address_v6(std::to_array(v6.sin6_addr.s6_addr)));
-}
 
 /// Returns the IPv4 address to which a gateway would translate `ip`, or else `ip`.
 Ip translated(const Ip& ip) {
@@ -52,12 +40,6 @@ std::optional<HostPort> server_of(std::string_view url) {
 }
 
 bool is_web_port(uint16_t port) { return port == 80 || port == 443; }
-
-uint16_t port_in(const SocketAddress& address) {
-  sockaddr_in v4{};  // IPv6 has its port at the same place.
-  std::memcpy(&v4, &address.storage, sizeof v4);
-  return ntohs(v4.sin_port);
-}
 
 }  // namespace
 
@@ -119,7 +101,7 @@ std::string AllowedHosts::refusal(const std::string& host, const SocketAddress& 
   if (never.contains(ip) || never.contains(translated(ip)))
     return shown + " is a link-local or metadata address, which is never allowed";
   for (const std::string& name : {host, shown}) {
-    if (std::string why = refusal({name, port_in(address)}); !why.empty()) return why;
+    if (std::string why = refusal({name, address.port()}); !why.empty()) return why;
   }
   if (names_.empty() && !networks_) {
     if (trusted || !here.contains(ip)) return {};

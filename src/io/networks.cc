@@ -1,6 +1,7 @@
 #include "tarrymq/io/networks.h"
 
 #include <algorithm>
+#include <cstring>
 
 #include "tarrymq/io/socket_address.h"
 #include "tarrymq/runtime/text.h"
@@ -13,6 +14,15 @@ namespace ip = boost::asio::ip;
 ip::address unmapped(const ip::address& address) {
   if (!address.is_v6() || !address.to_v6().is_v4_mapped()) return address;
   return ip::make_address_v4(ip::v4_mapped, address.to_v6());
+}
+
+ip::address ip_of(const SocketAddress& address) {
+  sockaddr_in v4{};
+  sockaddr_in6 v6{};
+  std::memcpy(&v4, &address.storage, sizeof v4);
+  std::memcpy(&v6, &address.storage, sizeof v6);
+  if (v4.sin_family == AF_INET) return ip::address_v4(ntohl(v4.sin_addr.s_addr));
+  return unmapped(ip::address_v6(std::to_array(v6.sin6_addr.s6_addr)));
 }
 
 std::string neighbourhood_of(const std::string& text) {

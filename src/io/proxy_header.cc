@@ -16,17 +16,10 @@ constexpr std::string_view kBinaryStart("\r\n\r\n\0\r\nQUIT\n", 12);
 constexpr size_t kTextMin = 15, kTextMax = 107;  // with its CRLF
 constexpr size_t kBinaryHead = 16;
 
-ProxyHeader proxy_header_of_at_least(size_t size) {
-  ProxyHeader header;
-  header.size = size;
-  return header;
-}
+ProxyHeader proxy_header_of_at_least(size_t size) { return {.size = size}; }
 
 ProxyHeader malformed_proxy(std::string fault) {
-  ProxyHeader header;
-  header.status = ProxyHeader::Status::malformed;
-  header.fault = std::move(fault);
-  return header;
+  return {.status = ProxyHeader::Status::malformed, .fault = std::move(fault)};
 }
 
 bool may_begin(std::string_view text, std::string_view start) {
@@ -49,9 +42,7 @@ std::optional<proxied_ip::address> address_in(std::string_view text, bool v6) {
 
 /// "TCP4 192.0.2.1 198.51.100.1 5000 5672": what is between "PROXY " and CRLF.
 ProxyHeader parse_proxy_line(std::string_view line, size_t size) {
-  ProxyHeader header;
-  header.status = ProxyHeader::Status::complete;
-  header.size = size;
+  ProxyHeader header{ProxyHeader::Status::complete, size};
   if (line == "UNKNOWN" || line.starts_with("UNKNOWN ")) return header;
   constexpr size_t kFields = 5;
   const std::vector<std::string_view> words = split(line, " ");
@@ -83,16 +74,18 @@ ProxyHeader parse_proxy_text(std::string_view text) {
 }
 
 uint16_t port_at(std::string_view bytes, size_t at) {
-  return static_cast<uint16_t>(static_cast<unsigned char>(bytes[at]) << 8 |
-                               static_cast<unsigned char>(bytes[at + 1]));
+  return load_be<uint16_t>(as_bytes(bytes).data() + at);
 }
 
-template <class Bytes>
-Bytes bytes_at(std::string_view bytes, size_t at) {
-  Bytes out;
-  std::copy_n(bytes.begin() + static_cast<std::ptrdiff_t>(at), out.size(),
-              reinterpret_cast<char*>(out.data()));
-  return out;
+/// Reads two addresses and then their ports.
+template <class Address>
+ProxiedConnection connection_in(std::string_view bytes) {
+  typename Address::bytes_type source, destination;
+  constexpr size_t kSize = sizeof source;
+  std::copy_n(bytes.data(), kSize, source.begin());
+  std::copy_n(bytes.data() + kSize, kSize, destination.begin());
+  return {{Address(source), port_at(bytes, 2 * kSize)},
+          {Address(destination), port_at(bytes, 2 * kSize + 2)}};
 }
 
 /// Bytes 0-11 the signature, 12 version 2 and command, 13 family and protocol, 14-15 the length of
@@ -116,22 +109,11 @@ ProxyHeader parse_proxy_binary(std::string_view bytes) {
   const size_t needed = local ? 0 : v4 ? 12 : v6 ? 36 : 0;
   if (length < needed) return malformed_proxy("the header is too short for its addresses");
   if (bytes.size() < kBinaryHead + length) return proxy_header_of_at_least(kBinaryHead + length);
-  ProxyHeader header;
-  header.status = ProxyHeader::Status::complete;
-  header.size = kBinaryHead + length;
+  ProxyHeader header{ProxyHeader::Status::complete, kBinaryHead + length};
   if (needed == 0) return header;
   const std::string_view rest = bytes.substr(kBinaryHead);
-  ProxiedConnection connection;
-  if (v4) {
-    using Bytes = proxied_ip::address_v4::bytes_type;
-    connection.source = {proxied_ip::address_v4(bytes_at<Bytes>(rest, 0)), port_at(rest, 8)};
-    connection.destination = {proxied_ip::address_v4(bytes_at<Bytes>(rest, 4)), port_at(rest, 10)};
-  } else {
-    using Bytes = proxied_ip::address_v6::bytes_type;
-    connection.source = {proxied_ip::address_v6(bytes_at<Bytes>(rest, 0)), port_at(rest, 32)};
-    connection.destination = {proxied_ip::address_v6(bytes_at<Bytes>(rest, 16)), port_at(rest, 34)};
-  }
-  header.connection = connection;
+  header.connection = v4 ? connection_in<proxied_ip::address_v4>(rest)
+                         : connection_in<proxied_ip::address_v6>(rest);
   return header;
 }
 

@@ -1,18 +1,18 @@
 #include "tarrymq/io/socket_address.h"
 
 #include <absl/strings/ascii.h>
-#include <arpa/inet.h>
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <unistd.h>
 
 #include <algorithm>
-#include <array>
 #include <cstring>
 
 #include "tarrymq/io/listening.h"
+#include "tarrymq/io/networks.h"
 #include "tarrymq/io/texts.h"
+#include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -23,25 +23,10 @@ bool may_be_in_host(char c) {
 }
 
 HostPort end_of_socket(int socket, int (*ask)(int, sockaddr*, socklen_t*)) {
-  sockaddr_storage storage{};
-  socklen_t size = sizeof storage;
-  if (ask(socket, reinterpret_cast<sockaddr*>(&storage), &size) != 0) return {};
-  std::array<char, INET6_ADDRSTRLEN> text{};
-  if (storage.ss_family == AF_INET) {
-    sockaddr_in v4{};
-    std::memcpy(&v4, &storage, sizeof v4);
-    ::inet_ntop(AF_INET, &v4.sin_addr, text.data(), text.size());
-    return {text.data(), ntohs(v4.sin_port)};
-  }
-  if (storage.ss_family != AF_INET6) return {};
-  sockaddr_in6 v6{};
-  std::memcpy(&v6, &storage, sizeof v6);
-  if (IN6_IS_ADDR_V4MAPPED(&v6.sin6_addr)) {
-    ::inet_ntop(AF_INET, &v6.sin6_addr.s6_addr[12], text.data(), text.size());
-  } else {
-    ::inet_ntop(AF_INET6, &v6.sin6_addr, text.data(), text.size());
-  }
-  return {text.data(), ntohs(v6.sin6_port)};
+  SocketAddress end{{}, sizeof(sockaddr_storage)};
+  if (ask(socket, reinterpret_cast<sockaddr*>(&end.storage), &end.size) != 0) return {};
+  if (end.storage.ss_family != AF_INET && end.storage.ss_family != AF_INET6) return {};
+  return {ip_of(end).to_string(), end.port()};
 }
 
 }  // namespace
@@ -68,6 +53,12 @@ std::optional<HostPort> HostPort::parse(std::string_view text,
 }
 
 std::string HostPort::text() const { return host_and_port(host, port); }
+
+uint16_t SocketAddress::port() const {
+  // IPv6 has its port at the same place.
+  return load_be<uint16_t>(reinterpret_cast<const std::byte*>(&storage) +
+                           offsetof(sockaddr_in, sin_port));
+}
 
 SocketAddresses resolve(const HostPort& where, bool numeric) {
   addrinfo hints{};

@@ -28,10 +28,6 @@ constexpr unsigned char kSessionContext[] = "tarrymq";
 
 using Names = std::map<std::string, TlsContext::Made, std::less<>>;
 
-TlsContext::Made own(SSL_CTX* context) {
-  return {context, [](SSL_CTX* made) { SSL_CTX_free(made); }};
-}
-
 /// The names of a context live as long as it does, which may be longer than its TlsContext: a
 /// handshake may be under way.
 int names_index() {
@@ -125,7 +121,7 @@ Result<TlsContext::Made, std::string> make_context(const TlsSettings& settings, 
                                                    const char* cert_setting,
                                                    const std::string& cert, const char* key_setting,
                                                    const std::string& key) {
-  auto context = own(SSL_CTX_new(TLS_server_method()));
+  TlsContext::Made context(SSL_CTX_new(TLS_server_method()), SSL_CTX_free);
   if (!context) return "cannot initialize TLS: " + tls_error_text();
   std::string error = use_rules(context.get(), settings, clients);
   if (error.empty()) error = use_certificate(context.get(), cert_setting, cert, key_setting, key);

@@ -100,6 +100,17 @@ void read_demand(KeyReader& in, const FieldTable& value, LinkDefinition& out) {
 }  // namespace
 }  // namespace links
 
+bool LinkDefinition::End::is_local() const {
+  return std::ranges::count(uris, LinkUri::Scheme::local, &LinkUri::scheme) == std::ssize(uris);
+}
+
+bool LinkDefinition::End::shares_an_address(const End& other) const {
+  const auto is_same = [](const LinkUri& a, const LinkUri& b) {
+    return a.scheme == b.scheme && a.where == b.where && a.vhost == b.vhost;
+  };
+  return std::ranges::find_first_of(uris, other.uris, is_same) != uris.end();
+}
+
 Result<LinkDefinition, std::string> parse_shovel(const FieldTable& value, const std::string& vhost,
                                                  const std::vector<uint16_t>& ports) {
   constexpr uint16_t kRequestsAtOnce = 10;
@@ -127,8 +138,7 @@ Result<LinkDefinition, std::string> parse_shovel(const FieldTable& value, const 
   out.timestamp_header = in.flag("dest-add-timestamp-header", "add-timestamp-header");
   out.keeps_user_id = in.flag("dest-keep-user-id");
   out.as_is = in.flag("dest-as-is");
-  const auto is_local = [](const LinkUri& uri) { return uri.scheme == LinkUri::Scheme::local; };
-  if (out.as_is && (!out.target.place.queue || !std::ranges::all_of(out.target.uris, is_local)))
+  if (out.as_is && (!out.target.place.queue || !out.target.is_local()))
     in.fault("dest-as-is", "needs 'dest-queue' and a 'dest-uri' without a host");
   if (out.as_is && (out.forward_headers || out.timestamp_header || !out.properties.empty()))
     in.fault("dest-as-is", "excludes the keys that add headers or set properties");

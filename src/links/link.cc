@@ -23,17 +23,6 @@ LinkStatus::End shown_end(const LinkDefinition::End& end) {
   return {uri.shown, uri.scheme == LinkUri::Scheme::http ? "http" : "amqp091", end.place, uri.path};
 }
 
-bool is_remote(const LinkDefinition::End& end) {
-  return std::ranges::any_of(
-      end.uris, [](const LinkUri& uri) { return uri.scheme != LinkUri::Scheme::local; });
-}
-
-bool share_an_address(const LinkDefinition::End& one, const LinkDefinition::End& other) {
-  return std::ranges::find_first_of(one.uris, other.uris, [](const LinkUri& a, const LinkUri& b) {
-           return a.scheme == b.scheme && a.where == b.where && a.vhost == b.vhost;
-         }) != one.uris.end();
-}
-
 int64_t backoff_ms(int64_t delay_ms, int failures) {
   constexpr int64_t kLongestMs = 60'000;
   const int doublings = std::clamp(failures - 9, 0, 16);
@@ -166,10 +155,10 @@ void Link::leave(const WantedLink* successor) {
   retire(kPatienceMs);
   const LinkDefinition::End& source = wanted_.definition->source;
   // The queue on another broker is also that of the original, which may still read it.
-  if (!source.place.exchange || (wanted_.record.held && is_remote(source))) return;
+  if (!source.place.exchange || (wanted_.record.held && !source.is_local())) return;
   const bool is_replaced = successor && successor->record.id == wanted_.record.id;
   if (is_replaced && successor->definition->source.place.exchange) {
-    if (!share_an_address(source, successor->definition->source))
+    if (!source.shares_an_address(successor->definition->source))
       warn_of_queue("the shovel has a new address, which may be that of another broker");
   } else if (wanted_.fault.empty()) {
     cleanup_deletes_ = !is_replaced;
@@ -179,7 +168,7 @@ void Link::leave(const WantedLink* successor) {
 }
 
 void Link::warn_of_queue(const std::string& why) const {
-  if (!is_remote(wanted_.definition->source)) return;  // It expires.
+  if (wanted_.definition->source.is_local()) return;  // It expires.
   shared_.log.warn(printable("shovel '" + wanted_.name + "' in vhost '" + wanted_.vhost +
                              "' has not removed its queue '" + collecting_queue(shared_, wanted_) +
                              "' at " + status_.source.uri + ": " + why),
@@ -191,7 +180,7 @@ void Link::end_cleanup(Ends& ends, int64_t now_ms) {
   constexpr int64_t kDelayMs = 5000;
   const std::string& failure = ends.run.failure;
   const bool answered = ends.source.cleanup_answered();
-  const bool again = !answered && *cleanup_deletes_ && is_remote(wanted_.definition->source) &&
+  const bool again = !answered && *cleanup_deletes_ && !wanted_.definition->source.is_local() &&
                      wanted_.record.started_ms != 0;
   if (answered ? !failure.empty() : cleanup_failures_ == 0) {
     warn_of_queue((failure.empty() ? "no answer" : failure) +

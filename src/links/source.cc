@@ -204,9 +204,8 @@ void Source::begin_consuming() {
 /// only if its count is lost, or if it hands messages to this broker without confirms, which would
 /// prove its lead.
 bool Source::needs_gate() const {
-  const auto is_local = [](const LinkUri& one) { return one.scheme == LinkUri::Scheme::local; };
-  if (is_local(uri()) || stream_.is_stream()) return true;
-  if (!std::ranges::all_of(definition_.target.uris, is_local)) return to_take_.has_value();
+  if (uri().scheme == LinkUri::Scheme::local || stream_.is_stream()) return true;
+  if (!definition_.target.is_local()) return to_take_.has_value();
   return definition_.ack_mode != "on-confirm";
 }
 

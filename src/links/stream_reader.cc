@@ -108,10 +108,6 @@ bool tarry::inherits_bookmark(const LinkDefinition& shovel, const LinkDefinition
     const FieldValue* start = link.consumer_arguments.find(links::kStreamOffset);
     return start ? *start : FieldValue::text("next");
   };
-  const auto is_same = [](const LinkUri& a, const LinkUri& b) {
-    return a.scheme == b.scheme && a.where == b.where && a.vhost == b.vhost;
-  };
-  const std::vector<LinkUri>& uris = shovel.source.uris;
   return shovel.source.place == old.source.place && start_of(shovel) == start_of(old) &&
-         std::ranges::find_first_of(uris, old.source.uris, is_same) != uris.end();
+         shovel.source.shares_an_address(old.source);
 }

@@ -71,6 +71,7 @@ class Coordinator {
   /// Asks each member how it is. Do not call it again before `done` has run.
   virtual void inspect(std::function<void(EtcdHealth)> done) = 0;
   /// `changed` runs on any thread when a key may have changed. It is only a hint to read again.
+  /// Call it at most once.
   virtual void watch(std::function<void()> changed) = 0;
 };
 

@@ -11,6 +11,8 @@
 
 namespace tarry {
 
+struct SocketAddress;
+
 /// A set of addresses, as "10.0.0.0/8, ::1". Immutable after parse(); any thread.
 class Networks {
  public:
@@ -29,5 +31,7 @@ class Networks {
 
 /// `address`, or the IPv4 address that it wraps.
 boost::asio::ip::address unmapped(const boost::asio::ip::address& address);
+/// Returns the unmapped address without its zone, with which no network would contain it.
+boost::asio::ip::address ip_of(const SocketAddress& address);
 
 }  // namespace tarry

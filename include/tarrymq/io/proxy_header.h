@@ -25,8 +25,8 @@ struct ProxyHeader {
   Status status = Status::need_more;
   // Of the header when complete; when need_more it has at least so many bytes.
   size_t size = 0;
-  std::optional<ProxiedConnection> connection;
-  std::string fault;  // when malformed: what is wrong
+  std::optional<ProxiedConnection> connection{};
+  std::string fault{};  // when malformed: what is wrong
 };
 
 /// A longer header of version 2 is refused: its further fields are not used here.

@@ -29,6 +29,7 @@ struct SocketAddress {
   socklen_t size = 0;
 
   const sockaddr* get() const { return reinterpret_cast<const sockaddr*>(&storage); }
+  uint16_t port() const;
 };
 
 using SocketAddresses = Result<std::vector<SocketAddress>, std::string>;

@@ -24,6 +24,10 @@ struct LinkDefinition {
     LinkPlace place;
     FieldTable queue_arguments;
     bool predeclared = false;
+
+    /// Reports whether all of its URIs stand for this broker.
+    bool is_local() const;
+    bool shares_an_address(const End& other) const;
   };
 
   LinkStatus::Kind kind = LinkStatus::Kind::shovel;

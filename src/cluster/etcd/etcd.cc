@@ -80,13 +80,8 @@ class EtcdCoordinator final : public Etcd {
   }
 
   void watch(std::function<void()> changed) override {
-    loop_->post([this, changed = std::move(changed)] {
-      watchers_.push_back(changed);
-      if (watch_) return;
-      watch_.emplace(members_, prefix_, [this] {
-        for (const auto& watcher : watchers_) watcher();
-      });
-    });
+    loop_->post(
+        [this, changed = std::move(changed)] { watch_.emplace(members_, prefix_, changed); });
   }
 
  private:
@@ -126,7 +121,6 @@ class EtcdCoordinator final : public Etcd {
   EtcdInspector inspector_{members_};
   uint64_t next_id_ = 0;
   std::map<uint64_t, EtcdCall> calls_;
-  std::vector<std::function<void()>> watchers_;
   std::optional<EtcdWatch> watch_;
 };
 

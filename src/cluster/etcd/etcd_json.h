@@ -19,7 +19,6 @@ struct EtcdError {
     no_answer = -1,
     invalid_argument = 3,
     permission_denied = 7,
-    resource_exhausted = 8,
     failed_precondition = 9,
     unauthenticated = 16,
   };
