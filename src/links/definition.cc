@@ -1,15 +1,119 @@
 #include "tarrymq/links/definition.h"
 
 #include <algorithm>
+#include <cmath>
+#include <set>
 
 #include "links/forward.h"
-#include "links/key_reader.h"
-#include "links/webhook_definition.h"
+#include "tarrymq/io/http_proxy.h"
 #include "tarrymq/io/texts.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace links {
 namespace {
+
+/// Reads the keys of a parameter, and collects what is wrong with them. Null counts as missing.
+class KeyReader {
+ public:
+  explicit KeyReader(const FieldTable& table) : table_(table) {}
+
+  /// `old_key` is the name that the key once had.
+  const FieldValue* find(const std::string& key, const std::string& old_key = {}) {
+    const FieldValue* found = nullptr;
+    for (const std::string& name : {old_key, key}) {
+      const FieldValue* value = name.empty() ? nullptr : table_.find(name);
+      if (value) read_.insert(name);
+      if (value && value->type != 'V') found = value;
+    }
+    return found;
+  }
+  void fault(const std::string& key, const std::string& what) {
+    faults_ += (faults_.empty() ? "'" : "; '") + key + "' " + what;
+  }
+
+  bool has_faults() const { return !faults_.empty(); }
+
+  std::optional<std::string> name(const std::string& key, bool may_be_empty = true) {
+    const FieldValue* value = find(key);
+    if (!value) return std::nullopt;
+    if (!value->text() || value->text()->size() > 255)
+      fault(key, "must be a string of at most 255 bytes");
+    else if (value->text()->empty() && !may_be_empty)
+      fault(key, "must not be empty");
+    return value->text() ? *value->text() : "";
+  }
+  bool flag(const std::string& key, const std::string& old_key = {}) {
+    const FieldValue* value = find(key, old_key);
+    if (value && !value->boolean()) fault(key, "must be true or false");
+    return value && value->boolean().value_or(false);
+  }
+  std::optional<int64_t> milliseconds(const std::string& key, double min_s) {
+    const FieldValue* value = find(key);
+    if (!value) return std::nullopt;
+    const auto* fraction = std::get_if<double>(&value->value);
+    const double seconds =
+        fraction ? *fraction : static_cast<double>(value->integer().value_or(-1));
+    if (seconds >= min_s && seconds <= 1e9) return static_cast<int64_t>(std::ceil(seconds * 1000));
+    fault(key, std::string(min_s == 0 ? "must be 0 or more" : "must be more than 0") +
+                   " seconds, or a duration such as 1m30s");
+    return std::nullopt;
+  }
+  FieldTable table(const std::string& key, const std::string& old_key = {}) {
+    const FieldValue* value = find(key, old_key);
+    if (value && value->table()) return *value->table();
+    // RabbitMQ exports an empty object as an empty list.
+    if (value && !(value->array() && value->array()->empty())) fault(key, "must be an object");
+    return {};
+  }
+  /// Takes a string or a list of strings.
+  std::vector<std::string> texts(const std::string& key) {
+    const FieldValue* value = find(key);
+    if (!value) return {};
+    std::vector<std::string> all;
+    const FieldArray list = value->array() ? *value->array() : FieldArray{*value};
+    for (const FieldValue& one : list) {
+      if (one.text()) all.push_back(*one.text());
+    }
+    if (all.empty() || all.size() < list.size())
+      fault(key, "must be a string, or a list of strings that is not empty");
+    return all;
+  }
+
+  /// One bad URI of a list does not stop the others.
+  std::vector<LinkUri> uris(const std::string& key, const std::string& vhost, bool may_be_url) {
+    if (!find(key)) fault(key, "is missing");
+    std::vector<LinkUri> all;
+    std::string error;
+    for (const std::string& text : texts(key)) {
+      auto uri = LinkUri::parse(text);
+      if (!uri) {
+        error = uri.error();
+        continue;
+      }
+      if (!uri->vhost) uri->vhost = uri->scheme == LinkUri::Scheme::local ? vhost : "/";
+      all.push_back(std::move(*uri));
+    }
+    if (all.empty() && !error.empty()) fault(key, "is not valid: " + error);
+    const auto urls = std::ranges::count(all, LinkUri::Scheme::http, &LinkUri::scheme);
+    if (urls > 0 && !may_be_url) fault(key, "must begin with amqp:// or amqps://");
+    if (urls > 0 && urls < std::ssize(all)) fault(key, "must not mix URLs and brokers");
+    return all;
+  }
+
+  Result<LinkDefinition, std::string> finish(LinkDefinition definition) {
+    for (const auto& entry : table_.entries) {
+      if (!read_.contains(entry.first)) fault(peer_text(entry.first), "is not a known key");
+    }
+    if (!faults_.empty()) return faults_;
+    return definition;
+  }
+
+ private:
+  const FieldTable& table_;
+  std::set<std::string> read_;
+  std::string faults_;
+};
 
 void read_common(KeyReader& in, LinkDefinition& out, const char* prefetch_key) {
   if (const FieldValue* value = in.find(prefetch_key, "prefetch-count")) {
@@ -95,6 +199,111 @@ void read_demand(KeyReader& in, const FieldTable& value, LinkDefinition& out) {
   // The source's own consumers come first. A stream refuses this, and has no use for the key.
   if (out.on_demand && !out.consumer_arguments.find("x-priority"))
     out.consumer_arguments.set("x-priority", FieldValue::int32(-1));
+}
+
+/// Forms send an empty text for a field that does not apply.
+bool is_given(KeyReader& in, const std::string& key) {
+  const FieldValue* value = in.find(key);
+  return value && *value != FieldValue::text("");
+}
+
+/// The libraries of Standard Webhooks decode a secret with or without its prefix, while other
+/// receivers take its bytes. A secret without the prefix therefore gives two keys if it can.
+void read_secrets(KeyReader& in, LinkDefinition& out) {
+  constexpr std::string_view kEncoded = "whsec_";
+  std::vector<std::string> decoded;
+  for (const std::string& text : in.texts("dest-http-secret")) {
+    const std::string_view secret = without_white_space(text);
+    const bool has_prefix = secret.starts_with(kEncoded);
+    std::string key = base64_decode(secret.substr(has_prefix ? kEncoded.size() : 0)).value_or("");
+    out.secrets.emplace_back(has_prefix ? key : secret);
+    if (out.secrets.back().empty())
+      in.fault("dest-http-secret", "is empty, or not Base64 after whsec_");
+    if (!has_prefix && !key.empty()) decoded.push_back(std::move(key));
+  }
+  out.secrets.insert(out.secrets.end(), decoded.begin(), decoded.end());
+}
+
+/// No error quotes a value, or a name that is not valid, since either may hold a token.
+void read_headers(KeyReader& in, LinkDefinition& out) {
+  constexpr std::string_view kOwn[] = {
+      "host",   "content-length", "transfer-encoding", "connection",        "upgrade",
+      "expect", "webhook-id",     "webhook-timestamp", "webhook-signature", "proxy-authorization"};
+  const std::string key = "dest-http-headers";
+  if (!is_given(in, key)) return;
+  for (const FieldTable table = in.table(key); const auto& [name, value] : table.entries) {
+    const std::string text(without_white_space(value.text() ? *value.text() : value.to_text()));
+    if (name.empty() || percent_encode(name, "!#$%&'*+^`|") != name)
+      in.fault(key, "has a name that HTTP does not allow");
+    else if (std::ranges::count(kOwn, in_lower_case(name)) > 0)
+      in.fault(key, "cannot set '" + name + "'");
+    else if (!(value.text() || value.integer() || value.boolean()) || printable(text) != text)
+      in.fault(key, "must have one line of text for '" + peer_text(name) + "'");
+    out.http_headers.emplace_back(name, text);
+  }
+}
+
+/// Collects what a receiver may repeat in an answer. A text that is very short is no token, and
+/// hiding it would only garble the error.
+void collect_hidden_texts(LinkDefinition& out) {
+  std::set<std::string> hidden;
+  const auto hide = [&hidden](std::string_view text, size_t bytes_min = 4) {
+    if (text.size() < bytes_min) return;
+    hidden.insert({std::string(text), percent_encode(text)});
+    if (auto plain = percent_decode(text, false)) hidden.insert(std::move(*plain));
+  };
+  // JSON and HTML may escape the characters between the parts.
+  const auto hide_with_parts = [&hide](std::string_view text, size_t part_bytes_min) {
+    hide(text);
+    for (const std::string_view part : split(text, "/?&=;, +")) hide(part, part_bytes_min);
+  };
+  const auto hide_login = [&hide, &hide_with_parts](const LinkUri& uri) {
+    if (!uri.user) return;
+    hide(*uri.user);
+    hide(uri.password.value_or(""));
+    hide_with_parts(base64_encode(*uri.user + ":" + uri.password.value_or("")), 8);
+  };
+  for (const LinkUri& url : out.target.uris) {
+    hide_login(url);
+    hide_with_parts(url.path, 8);
+    hide_with_parts(url.query, 8);
+    QueryPairs pairs;
+    if (!url.query.empty()) parse_query(std::string_view(url.query).substr(1), pairs);
+    for (const auto& pair : pairs) hide(pair.second);
+  }
+  if (out.proxy) hide_login(*out.proxy);
+  for (const auto& [name, value] : out.http_headers) {
+    hide_with_parts(value, 8);
+    hide(value.substr(value.rfind(' ') + 1));
+  }
+  out.hidden_texts.assign(hidden.begin(), hidden.end());
+}
+
+/// Reads the keys of a shovel that concern delivery to a URL.
+void read_webhook(KeyReader& in, LinkDefinition& out, bool calls_url) {
+  read_secrets(in, out);
+  read_headers(in, out);
+  if (is_given(in, "dest-http-proxy")) {
+    const std::string* text = in.find("dest-http-proxy")->text();
+    if (auto proxy = text ? parse_proxy(*text) : std::string("it must be a string"))
+      out.proxy = std::move(*proxy);
+    else
+      in.fault("dest-http-proxy", "is not valid: " + proxy.error());
+  }
+  out.request_timeout_ms = in.milliseconds("dest-timeout", 0.001).value_or(out.request_timeout_ms);
+  if (!calls_url) {
+    for (const char* key :
+         {"dest-http-secret", "dest-http-headers", "dest-http-proxy", "dest-timeout"}) {
+      if (is_given(in, key)) in.fault(key, "needs a URL as 'dest-uri'");
+    }
+    return;
+  }
+  for (const char* key : {"src-exchange", "dest-queue", "dest-exchange", "dest-exchange-key"}) {
+    if (is_given(in, key)) in.fault(key, "cannot be used with a URL");
+  }
+  out.target.place = {};
+  if (out.ack_mode != "on-confirm") in.fault("ack-mode", "must be on-confirm for a URL");
+  collect_hidden_texts(out);
 }
 
 }  // namespace

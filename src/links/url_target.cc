@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "links/webhook.h"
-#include "links/webhook_answer.h"
 #include "tarrymq/queue/queue_handle.h"
 
 namespace tarry::links {

@@ -2,7 +2,7 @@
 
 #include "fuzz/fuzz_support.h"
 #include "io/http_answer.h"
-#include "links/webhook_answer.h"
+#include "links/webhook.h"
 
 namespace {
 using namespace tarry;

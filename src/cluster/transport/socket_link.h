@@ -1,16 +1,37 @@
 #pragma once
 
+#include <sys/uio.h>
+
 #include <atomic>
+#include <deque>
 #include <memory>
 #include <mutex>
 #include <optional>
+#include <span>
+#include <vector>
 
 #include "cluster/transport/link_frames.h"
-#include "cluster/transport/send_queue.h"
 #include "tarrymq/cluster/link.h"
 #include "tarrymq/io/socket_stream.h"
 
 namespace tarry::transport {
+
+/// The bytes that a socket has not taken yet. They lie in blocks, so that none is copied twice.
+class SendQueue {
+ public:
+  size_t size() const { return size_; }
+  void append(ByteSpan bytes);
+  /// Points `pieces` at the first blocks, and returns the part of `pieces` that it has used.
+  std::span<iovec> front(std::span<iovec> pieces) const;
+  void drop_front(size_t bytes);
+
+ private:
+  using Block = std::unique_ptr<std::byte[]>;
+  std::deque<Block> blocks_;
+  std::vector<Block> spare_;
+  size_t begin_ = 0;  // in the first block
+  size_t size_ = 0;
+};
 
 /// A link over a connection that has passed the greeting. Senders write to the socket themselves.
 /// The thread in run() reads, and sends what the kernel did not take at once.
