@@ -2,7 +2,6 @@
 #include <string>
 #include <vector>
 
-#include "cluster/transport/client_origin.h"
 #include "cluster/transport/handshake.h"
 #include "cluster/transport/link_frames.h"
 #include "fuzz/fuzz_support.h"

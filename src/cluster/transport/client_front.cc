@@ -2,7 +2,6 @@
 
 #include <set>
 
-#include "cluster/transport/client_origin.h"
 #include "cluster/transport/greeter.h"
 #include "cluster/transport/relay.h"
 #include "tarrymq/io/port_listener.h"

@@ -9,11 +9,22 @@
 #include "tarrymq/cluster/link.h"
 #include "tarrymq/runtime/passed_client.h"
 
+namespace tarry {
+struct ProxiedConnection;
+}
+
 namespace tarry::transport {
 
 struct ProtocolVersions {
   uint16_t oldest = 1, newest = 1;
 };
+
+/// Writes a client's port as one byte, its addresses as a header of the PROXY protocol 2, and the
+/// name of the node that passes it on.
+std::string encode_origin(const PassedClient& client);
+/// The result has no socket. It is empty if `bytes` are malformed.
+std::optional<PassedClient> decode_origin(std::string_view bytes);
+void take_addresses(PassedClient& client, const ProxiedConnection& connection);
 
 /// One side of the greeting in which two nodes prove that they know the secret (README.md). It does
 /// no I/O, and never asks for a byte beyond the greeting.
