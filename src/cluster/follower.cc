@@ -10,7 +10,7 @@ constexpr int64_t kLeaderSilenceMs = 2000, kLeavePatienceMs = 1000;
 void Follower::turn_to(const ClusterState& state) {
   if (target_ && target_->epoch == state.version.epoch) return;
   drop_link();
-  target_ = {state.leader, state.address, state.version.instance, state.version.epoch};
+  target_ = {state.leader, state.version.instance, state.address, state.version.epoch};
   fate_ = {};
   // The name is this process's now, so an earlier process with the same name has ended.
   fate_.gone = state.leader.empty() || state.leader == context_.options.node;

@@ -46,10 +46,6 @@ class Follower {
   std::string waiting_for() const;
 
  private:
-  struct Target {
-    std::string node, address, instance;
-    uint64_t epoch = 0;
-  };
   /// What is known about the present target.
   struct Fate {
     bool gone = false, served = false;
@@ -73,7 +69,7 @@ class Follower {
   const CoordinatorSession& session_;
   MemberFile& member_;
   LocalReplica& replica_;
-  std::optional<Target> target_;
+  std::optional<LeaderRecord> target_;
   Fate fate_;
   std::shared_ptr<PeerLink> link_;
   bool answered_ = false, welcomed_ = false, released_ = false;  // on the present link

@@ -223,10 +223,10 @@ void EtcdWatch::reopen_later() {
 class EtcdCoordinator final : public Etcd {
  public:
   EtcdCoordinator(std::unique_ptr<EventLoop> loop, const EtcdOptions& options,
-                  const std::vector<EtcdEndpoint>& endpoints)
+                  const std::vector<Uri>& endpoints)
       : loop_(std::move(loop)),
         prefix_("/tarrymq/" + options.cluster_name + "/"),
-        uses_tls_(std::ranges::any_of(endpoints, &EtcdEndpoint::https)),
+        uses_tls_(std::ranges::any_of(endpoints, &Uri::tls)),
         members_(*loop_, options, endpoints) {}
 
   ~EtcdCoordinator() override { loop_->stop(); }
@@ -339,11 +339,11 @@ class EtcdCoordinator final : public Etcd {
 namespace tarry {
 
 Result<std::unique_ptr<Etcd>, std::string> open_etcd(const EtcdOptions& options) {
-  std::vector<transport::EtcdEndpoint> endpoints;
+  std::vector<Uri> endpoints;
   for (const std::string& text : options.endpoints) {
     const auto url = Uri::parse(text, kUrlForm);
     if (!url) return "etcd_endpoints: " + url.error();
-    endpoints.push_back({url->tls, url->where});
+    endpoints.push_back(*url);
   }
   auto loop = EventLoop::start("tarry-etcd");
   if (!loop) return loop.error();

@@ -84,8 +84,7 @@ void EtcdLogin::finish(const std::optional<EtcdError>& error) {
   }
 }
 
-EtcdMembers::EtcdMembers(EventLoop& loop, EtcdOptions options,
-                         const std::vector<EtcdEndpoint>& endpoints)
+EtcdMembers::EtcdMembers(EventLoop& loop, EtcdOptions options, const std::vector<Uri>& endpoints)
     : loop_(loop), options_(std::move(options)), members_(endpoints.size()) {
   for (size_t i = 0; i < endpoints.size(); ++i) {
     members_[i].endpoint = endpoints[i];
@@ -135,11 +134,11 @@ std::unique_ptr<HttpClient> EtcdMembers::new_connection(size_t member) {
       "; write http://", "; if etcd does not use TLS, write http://",
       "; if etcd uses TLS, write https://", "; check etcd_ca_file and etcd's certificate",
       "; if etcd requires a client certificate, check etcd_cert_file"};
-  const EtcdEndpoint& endpoint = members_[member].endpoint;
+  const Uri& endpoint = members_[member].endpoint;
   // The time allows for one lost SYN, which TCP repeats after a second.
-  return std::make_unique<HttpClient>(loop_,
-                                      DialTarget{endpoint.where, endpoint.https ? tls_ : nullptr,
-                                                 options_.patience_ms * 3 / 2, kAdvice});
+  return std::make_unique<HttpClient>(
+      loop_, DialTarget{endpoint.where, endpoint.tls ? tls_ : nullptr, options_.patience_ms * 3 / 2,
+                        kAdvice});
 }
 
 std::unique_ptr<HttpClient> EtcdMembers::take_idle(size_t member, int64_t idle_ms_max) {

@@ -9,15 +9,9 @@
 #include "cluster/etcd/etcd_json.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/io/http_client.h"
+#include "tarrymq/io/uri.h"
 
 namespace tarry::transport {
-
-struct EtcdEndpoint {
-  bool https = false;
-  HostPort where;
-
-  std::string url() const { return (https ? "https://" : "http://") + where.text(); }
-};
 
 class EtcdMembers;
 
@@ -70,7 +64,7 @@ class EtcdMembers {
   /// A connection that has answered this recently is hardly dead.
   static constexpr int64_t kJustAnsweredMs = 250;
 
-  EtcdMembers(EventLoop& loop, EtcdOptions options, const std::vector<EtcdEndpoint>& endpoints);
+  EtcdMembers(EventLoop& loop, EtcdOptions options, const std::vector<Uri>& endpoints);
 
   /// Applies to the requests that begin from now on.
   void set_access(const EtcdAccess& access, TlsContext::Made tls);
@@ -78,7 +72,10 @@ class EtcdMembers {
   EventLoop& loop() { return loop_; }
   const EtcdOptions& options() const { return options_; }
   size_t count() const { return members_.size(); }
-  std::string url(size_t member) const { return members_[member].endpoint.url(); }
+  std::string url(size_t member) const {
+    const Uri& endpoint = members_[member].endpoint;
+    return (endpoint.tls ? "https://" : "http://") + endpoint.where.text();
+  }
   size_t preferred() const { return preferred_; }
   void prefer(size_t member) { preferred_ = member; }
 
@@ -107,7 +104,7 @@ class EtcdMembers {
     int64_t since_ms = 0;
   };
   struct Member {
-    EtcdEndpoint endpoint;
+    Uri endpoint;
     std::unique_ptr<EtcdLogin> login;
     std::vector<Idle> idle;  // the oldest first
     std::string cluster_id;  // in its last answer
