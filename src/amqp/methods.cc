@@ -1,10 +1,15 @@
 #include "tarrymq/amqp/methods.h"
 
 #include <array>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
 #include <utility>
 
-#include "amqp/method_reader.h"
 #include "tarrymq/amqp/method_writer.h"
+#include "tarrymq/amqp/table_view.h"
+#include "tarrymq/runtime/bytes.h"
 #include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
@@ -89,18 +94,77 @@ PeerError method_error(uint16_t code, uint32_t id, std::string text) {
   return error;
 }
 
-/// Names and keys are text: JSON and definitions could not give others back.
-class NameReader : public MethodReader {
+/// Visitor for the `fields()` of the method structs: reads the arguments. After a fault, what is
+/// left reads as nothing.
+class MethodReader {
  public:
-  using MethodReader::MethodReader;
+  explicit MethodReader(ByteSpan arguments) : rest_(arguments) {}
+
+  void octet(uint8_t& v) {
+    if (const std::byte* p = take(1)) v = std::to_integer<uint8_t>(*p);
+  }
+  template <class Integer>
+  void integer(Integer& v) {
+    if (const std::byte* p = take(sizeof v)) v = load_be<Integer>(p);
+  }
   void short_text(std::string_view& v) {
-    MethodReader::short_text(v);
+    uint8_t size = 0;
+    octet(size);
+    if (const std::byte* p = take(size)) v = {reinterpret_cast<const char*>(p), size};
     text_ &= is_utf8(v);
   }
+  void long_text(std::string_view& v) {
+    uint32_t size = 0;
+    integer(size);
+    if (const std::byte* p = take(size)) v = {reinterpret_cast<const char*>(p), size};
+  }
+  void table(ByteSpan& v) {
+    const ByteSpan whole = rest_;
+    uint32_t size = 0;
+    integer(size);
+    if (take(size) == nullptr) return;
+    v = whole.first(4 + size_t{size});
+    if (auto checked = validate_table(v); !checked && !table_fault_)
+      table_fault_ = std::move(checked).error();
+  }
+  void bits(auto&... bits) {
+    uint8_t octet_value = 0;
+    octet(octet_value);
+    int shift = 0;
+    ((bits = (octet_value >> shift++ & 1) != 0), ...);
+  }
+  void reserved_short() { (void)take(2); }
+  void reserved_short_text() {
+    uint8_t size = 0;
+    octet(size);
+    (void)take(size);
+  }
+  void reserved_long_text() {
+    std::string_view ignored;
+    long_text(ignored);
+  }
+  void reserved_bits() { (void)take(1); }
+
+  /// Names and keys are text: JSON and definitions could not give others back.
   bool text() const { return text_; }
+  bool cut() const { return cut_; }
+  size_t left() const { return rest_.size(); }
+  const std::optional<std::string>& table_fault() const { return table_fault_; }
 
  private:
-  bool text_ = true;
+  const std::byte* take(size_t size) {
+    if (cut_ || rest_.size() < size) {
+      cut_ = true;
+      return nullptr;
+    }
+    const std::byte* p = rest_.data();
+    rest_ = rest_.subspan(size);
+    return p;
+  }
+
+  ByteSpan rest_;
+  bool cut_ = false, text_ = true;
+  std::optional<std::string> table_fault_;
 };
 
 constexpr bool has_names(uint32_t id) {
@@ -110,13 +174,14 @@ constexpr bool has_names(uint32_t id) {
          id == method_id::connection_open;
 }
 
-bool is_malformed(const NameReader& reader, uint32_t id) {
+bool is_malformed(const MethodReader& reader, uint32_t id) {
   return reader.cut() || reader.left() != 0 || reader.table_fault() ||
          (has_names(id) && !reader.text());
 }
 
 /// This is not part of parse_as, which is compiled once for each method.
-[[gnu::noinline]] Result<Method, PeerError> malformed(const NameReader& reader, ByteSpan payload) {
+[[gnu::noinline]] Result<Method, PeerError> malformed(const MethodReader& reader,
+                                                      ByteSpan payload) {
   if (reader.cut() || reader.left() != 0) return method_syntax_error(payload);
   const uint32_t id = peek_method_id(payload);
   return method_error(reply::frame_error, id,
@@ -128,7 +193,7 @@ bool is_malformed(const NameReader& reader, uint32_t id) {
 template <class M>
 Result<Method, PeerError> parse_as(ByteSpan payload) {
   M parsed;
-  NameReader reader(payload.subspan(4));
+  MethodReader reader(payload.subspan(4));
   M::fields(parsed, reader);
   if (is_malformed(reader, M::id)) return malformed(reader, payload);
   return Method(std::in_place_type<M>, parsed);

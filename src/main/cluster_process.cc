@@ -1,15 +1,24 @@
 #include "main/cluster_process.h"
 
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <sys/signalfd.h>
 #include <unistd.h>
 
+#include <cerrno>
 #include <cstdio>
+#include <functional>
 #include <future>
+#include <memory>
 #include <mutex>
+#include <optional>
+#include <set>
+#include <string>
+#include <system_error>
 
 #include "main/daemon.h"
 #include "main/load_definitions.h"
 #include "main/machine_memory.h"
-#include "main/node_requests.h"
 #include "main/part_settings.h"
 #include "main/process_steps.h"
 #include "main/restart_watch.h"
@@ -17,6 +26,7 @@
 #include "main/start_watch.h"
 #include "tarrymq/cluster/etcd.h"
 #include "tarrymq/cluster/membership.h"
+#include "tarrymq/cluster/node.h"
 #include "tarrymq/cluster/tcp_network.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
@@ -35,6 +45,82 @@ constexpr int64_t kStartingRestartPatienceMs = 500;
 EtcdAccess etcd_access(const Settings& settings, const ClusterSecrets& secrets) {
   return {settings.etcd_user, secrets.etcd_password, settings.etcd_ca_file, settings.etcd_cert_file,
           settings.etcd_key_file};
+}
+
+/// Carries the node's requests to the main thread, which waits for them and for signals.
+class NodeRequests {
+ public:
+  struct Restart {
+    cluster::RestartNote note;
+    bool flush = false;
+  };
+  /// The requests that are open, and what the node has reported last.
+  struct Open {
+    std::function<void(Result<cluster::NodeHost::Started, std::string>)> start_broker;
+    bool after_recovery = false;
+    std::optional<Restart> restart;
+    std::optional<std::string> failure;
+    std::optional<int64_t> time_ahead_ns;
+    std::set<std::string> lost_nodes;  // whose clients are still to be closed
+    bool block_publishers = false;
+  };
+
+  /// The signals must be blocked. The error is a line for the operator.
+  static Result<std::unique_ptr<NodeRequests>, std::string> open();
+  ~NodeRequests();
+
+  /// Any thread may call these three.
+  void change(const std::function<void(Open&)>& edit);
+  Open peek() const;
+  void wake() const;
+
+  /// Waits for wake() or a signal, for a second at most. Returns the signal's number or 0.
+  int wait() const;
+
+ private:
+  NodeRequests(int signals, int event) : signals_(signals), event_(event) {}
+
+  const int signals_, event_;
+  mutable std::mutex mutex_;
+  Open open_;
+};
+
+Result<std::unique_ptr<NodeRequests>, std::string> NodeRequests::open() {
+  const sigset_t awaited = awaited_signals();
+  const int signals = ::signalfd(-1, &awaited, SFD_NONBLOCK | SFD_CLOEXEC);
+  const int event = signals < 0 ? -1 : ::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+  if (event >= 0) return std::unique_ptr<NodeRequests>(new NodeRequests(signals, event));
+  const std::string line = "cannot start: " + std::generic_category().message(errno);
+  if (signals >= 0) ::close(signals);
+  return line;
+}
+
+NodeRequests::~NodeRequests() {
+  ::close(signals_);
+  ::close(event_);
+}
+
+void NodeRequests::change(const std::function<void(Open&)>& edit) {
+  std::lock_guard lock(mutex_);
+  edit(open_);
+}
+
+NodeRequests::Open NodeRequests::peek() const {
+  std::lock_guard lock(mutex_);
+  return open_;
+}
+
+void NodeRequests::wake() const { ::eventfd_write(event_, 1); }
+
+int NodeRequests::wait() const {
+  pollfd awaited[] = {{signals_, POLLIN, 0}, {event_, POLLIN, 0}};
+  ::poll(awaited, 2, 1000);
+  signalfd_siginfo signal{};
+  if (::read(signals_, &signal, sizeof signal) == sizeof signal)
+    return static_cast<int>(signal.ssi_signo);
+  eventfd_t count = 0;
+  ::eventfd_read(event_, &count);
+  return 0;
 }
 
 /// The process around a node. It is a follower at first, and starts the daemon when the node is

@@ -8,7 +8,6 @@
 #include "main/part_settings.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/version.h"
 #include "tarrymq/storage/file_system.h"

@@ -10,7 +10,6 @@
 #include <utility>
 
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/log_file.h"
 
 namespace tarry {
 

@@ -1,5 +1,7 @@
 #include "tarrymq/net/listener.h"
 
+#include <poll.h>
+#include <sys/socket.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -7,21 +9,131 @@
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <deque>
+#include <functional>
+#include <memory>
 #include <optional>
 
-#include "net/acceptor.h"
 #include "net/link_shard.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/io/socket_address.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/shard_loads.h"
 
 namespace tarry {
 namespace {
 
 using boost::asio::ip::tcp;
+
+/// One listening socket. Each accepted socket goes to `on_socket`, which owns the descriptor from
+/// then on. When the process is out of descriptors it waits and tries again, longer each time.
+/// Belongs to one shard, but may be made elsewhere before start() is posted.
+class Acceptor : public std::enable_shared_from_this<Acceptor> {
+ public:
+  /// When `full` is true and a client waits, `make_room` is called. If it returns true, a place is
+  /// being freed, and the client stays in the kernel's backlog until then.
+  struct Places {
+    std::function<bool()> full, make_room;
+  };
+  Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
+           std::function<void(int)> on_socket);
+  void start() { wait(); }
+  void stop();
+
+ private:
+  void wait();
+  void accept_some();
+  bool client_waits();
+  void back_off(int error);
+
+  Shard& shard_;
+  boost::asio::ip::tcp::acceptor acceptor_;
+  Places places_;
+  std::function<void(int)> on_socket_;
+  Timer retry_;
+  int64_t back_off_ms_ = 0;
+  bool stopped_ = false;
+};
+
+constexpr int kAcceptsPerTurn = 32;
+constexpr int64_t kAcceptSteps = Slice::kSteps / kAcceptsPerTurn;  // with the work of its own shard
+constexpr int64_t kFirstBackOffMs = 50;
+constexpr int64_t kLongestBackOffMs = 1'000;
+
+Acceptor::Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
+                   std::function<void(int)> on_socket)
+    : shard_(shard),
+      acceptor_(std::move(acceptor)),
+      places_(std::move(places)),
+      on_socket_(std::move(on_socket)),
+      retry_([this] { wait(); }) {}
+
+void Acceptor::stop() {
+  stopped_ = true;
+  retry_.cancel();
+  boost::system::error_code ignored;  // closing what may be closed already
+  acceptor_.close(ignored);
+}
+
+void Acceptor::wait() {
+  if (stopped_) return;
+  acceptor_.async_wait(
+      boost::asio::ip::tcp::acceptor::wait_read,
+      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
+        if (!ec && !self->stopped_) self->accept_some();
+      }));
+}
+
+void Acceptor::accept_some() {
+  for (int n = 0; n < kAcceptsPerTurn; ++n) {
+    if (places_.full()) {
+      if (!client_waits()) return wait();
+      if (places_.make_room())
+        return shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(1));
+    }
+    int fd = ::accept4(acceptor_.native_handle(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
+    if (fd >= 0) {
+      back_off_ms_ = 0;
+      shard_.spend(kAcceptSteps);
+      on_socket_(fd);
+      continue;
+    }
+    switch (errno) {
+      case EAGAIN:
+        return wait();
+      case EMFILE:
+      case ENFILE:
+      case ENOBUFS:
+      case ENOMEM:
+        return back_off(errno);
+      default:  // the peer gave up before we came, or an error of its network: on to the next
+        break;
+    }
+  }
+  // The line waits for the other shards, so new sockets do not pile up in their mail.
+  shard_.post_slice([weak = weak_from_this()] {
+    if (const auto self = weak.lock(); self && !self->stopped_) self->accept_some();
+  });
+}
+
+bool Acceptor::client_waits() {
+  pollfd watched{acceptor_.native_handle(), POLLIN, 0};
+  return ::poll(&watched, 1, 0) > 0;
+}
+
+void Acceptor::back_off(int error) {
+  if (back_off_ms_ == 0) {
+    log_for("net")->warn(
+        "cannot accept new connections: {}; raise the open file limit or close some connections",
+        boost::system::error_code(error, boost::system::system_category()).message());
+  }
+  back_off_ms_ = std::clamp(back_off_ms_ * 2, kFirstBackOffMs, kLongestBackOffMs);
+  shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(back_off_ms_));
+}
 
 Connection::Peer peer_of_passed(const PassedClient& client) {
   Connection::Peer peer;

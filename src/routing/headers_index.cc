@@ -1,12 +1,17 @@
 #include <algorithm>
+#include <bit>
 #include <string>
+#include <string_view>
+#include <tuple>
 #include <utility>
 #include <vector>
 
 #include "routing/binding_index.h"
+#include "routing/canonical_form.h"
 #include "routing/destination_set.h"
-#include "routing/header_conditions.h"
+#include "routing/routed_message.h"
 #include "routing/steady_map.h"
+#include "tarrymq/amqp/field_table.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
@@ -35,6 +40,142 @@ Mode mode_of(const FieldTable& arguments) {
 
 bool is_condition(std::string_view name, Mode mode) {
   return name != kMatch && (mode.with_x || !name.starts_with("x-"));
+}
+
+/// The distinct conditions that the bindings of one headers exchange set. A condition says that a
+/// header has a certain value or, for a void value, that it is present. The exchange's lock guards
+/// the set.
+class HeaderConditions {
+  struct Counts {
+    size_t conditions = 0, presence = 0, timestamps = 0;
+  };
+  using Names = SteadyMap<std::string, Counts>;
+
+  /// Values that match the same headers have the same `kind` and `bytes`.
+  template <class Bytes>
+  struct Test {
+    const Names::Entry* name = nullptr;
+    char kind = 0;
+    Bytes bytes;
+  };
+  struct Probe : Test<std::string_view> {
+    friend size_t hash_of(const Probe& probe) {
+      return tarry::hash_of(probe.bytes) + probe.name->hash * 31 + static_cast<size_t>(probe.kind);
+    }
+  };
+  struct Key : Test<std::string> {
+    explicit Key(const Probe& probe) : Test{probe.name, probe.kind, std::string(probe.bytes)} {}
+    bool operator==(const Probe& probe) const {
+      return name == probe.name && kind == probe.kind && bytes == probe.bytes;
+    }
+  };
+  using Conditions = SteadyMap<Key, size_t>;  // The value counts the condition's uses.
+
+ public:
+  /// It stays at its address while it is in use.
+  using Condition = Conditions::Entry;
+
+  /// Counts one more use of a condition, which is created if it is new.
+  Condition& acquire(std::string_view name, const FieldValue& value);
+  void release(Condition& condition);
+  /// Returns a condition that is in use.
+  Condition& get(std::string_view name, const FieldValue& value);
+  /// Orders conditions so that those with far fewer uses come first, and the others by name.
+  static bool rarer(const Condition* a, const Condition* b);
+
+  /// Appends each condition that the headers meet, once. The cost follows the number of headers or
+  /// the number of names in conditions, whichever is smaller.
+  void append_met(const MessageHeaders& headers, std::vector<const Condition*>& out) const;
+
+ private:
+  /// The result borrows `value` or `buffer`.
+  static Probe probe_of(const Names::Entry& name, const FieldValue& value, std::string& buffer);
+  void append_met(const Names::Entry& name, const FieldView& header,
+                  std::vector<const Condition*>& out) const;
+
+  Names names_;
+  Conditions conditions_;
+};
+
+HeaderConditions::Probe HeaderConditions::probe_of(const Names::Entry& name,
+                                                   const FieldValue& value, std::string& buffer) {
+  // Clients differ in whether they send a string as a text or as a byte array.
+  if (const auto* bytes = std::get_if<std::string>(&value.value)) return {{&name, 'S', *bytes}};
+  append_canonical_form(value, buffer);
+  return {{&name, buffer[0], std::string_view(buffer).substr(1)}};
+}
+
+HeaderConditions::Condition& HeaderConditions::acquire(std::string_view name,
+                                                       const FieldValue& value) {
+  Names::Entry& named = names_.find_or_add(name);
+  std::string buffer;
+  Condition& condition = conditions_.find_or_add(probe_of(named, value, buffer));
+  if (condition.value++ == 0) {
+    ++named.value.conditions;
+    if (condition.key.kind == 'V') ++named.value.presence;
+    if (condition.key.kind == 'T') ++named.value.timestamps;
+  }
+  return condition;
+}
+
+void HeaderConditions::release(Condition& condition) {
+  if (--condition.value != 0) return;
+  Names::Entry& named = *names_.find(condition.key.name->key);
+  if (condition.key.kind == 'V') --named.value.presence;
+  if (condition.key.kind == 'T') --named.value.timestamps;
+  conditions_.erase(condition);
+  if (--named.value.conditions == 0) names_.erase(named);
+}
+
+HeaderConditions::Condition& HeaderConditions::get(std::string_view name, const FieldValue& value) {
+  const Names::Entry* named = names_.find(name);
+  std::string buffer;
+  Condition* condition = named ? conditions_.find(probe_of(*named, value, buffer)) : nullptr;
+  TARRY_INVARIANT(condition != nullptr);
+  return *condition;
+}
+
+bool HeaderConditions::rarer(const Condition* a, const Condition* b) {
+  // The classes are a factor of 16 apart, so the order seldom changes as bindings are added.
+  const auto class_a = (std::bit_width(a->value) - 1) / 4;
+  const auto class_b = (std::bit_width(b->value) - 1) / 4;
+  return std::tie(class_a, a->key.name->key, a->key.kind, a->key.bytes) <
+         std::tie(class_b, b->key.name->key, b->key.kind, b->key.bytes);
+}
+
+void HeaderConditions::append_met(const MessageHeaders& headers,
+                                  std::vector<const Condition*>& out) const {
+  if (names_.size() <= headers.fields().size()) {
+    names_.for_each([&](const Names::Entry& name) {
+      if (const FieldView* header = headers.find(name.key)) append_met(name, *header, out);
+    });
+    return;
+  }
+  for (const FieldView& header : headers.fields()) {
+    const Names::Entry* name = names_.find(header.name);
+    if (name != nullptr && headers.find(header.name) == &header) append_met(*name, header, out);
+  }
+}
+
+void HeaderConditions::append_met(const Names::Entry& name, const FieldView& header,
+                                  std::vector<const Condition*>& out) const {
+  const auto append = [&](const Probe& probe) {
+    if (const Condition* condition = conditions_.find(probe)) out.push_back(condition);
+  };
+  const Counts& counts = name.value;
+  if (counts.presence != 0) append({{&name, 'V', {}}});
+  if (counts.presence == counts.conditions || header.type == 'V') return;
+  if (header.type == 'S' || header.type == 'x') {
+    append({{&name, 'S', as_text(header.value)}});
+  } else if (const auto integer = field_integer(header)) {
+    const std::string_view bytes(reinterpret_cast<const char*>(&*integer), sizeof *integer);
+    append({{&name, 'l', bytes}});
+    // RabbitMQ reads a timestamp in a binding as an integer.
+    if (counts.timestamps != 0 && *integer >= 0) append({{&name, 'T', bytes}});
+  } else {
+    std::string buffer;
+    append(probe_of(name, field_value(header), buffer));
+  }
 }
 
 using Condition = HeaderConditions::Condition;

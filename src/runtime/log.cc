@@ -16,7 +16,6 @@
 #include <optional>
 #include <string>
 
-#include "tarrymq/runtime/log_file.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
 #include "tarrymq/runtime/sandbox_thread.h"

@@ -1,18 +1,24 @@
 #include "tarrymq/runtime/shard.h"
 
 #include <pthread.h>
+#include <sys/timerfd.h>
 
 #include <algorithm>
 #include <atomic>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
+#include <boost/asio/posix/stream_descriptor.hpp>
 #include <boost/asio/post.hpp>
+#include <boost/system/system_error.hpp>
+#include <cerrno>
+#include <cstdint>
 #include <deque>
 #include <mutex>
+#include <optional>
 #include <utility>
 
-#include "runtime/wake_timer.h"
 #include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/shard_handler.h"
 #include "tarrymq/runtime/slices.h"
@@ -51,6 +57,77 @@ struct Wait {
   Ownership* ownership = nullptr;
 };
 thread_local Wait current_wait;
+
+/// Ends an io_context's wait at a given time. Asio's own timers stand still while the machine is
+/// suspended. This one counts that time, and fires on resume if it is overdue.
+class WakeTimer {
+ public:
+  /// Throws boost::system::system_error if no descriptor is left, as Asio's timers do.
+  WakeTimer(boost::asio::io_context& io, const Clock& clock);
+
+  /// Replaces the time to wake at. Setting the same time again makes no system call.
+  void set(std::optional<SteadyTime> due);
+  void cancel() {
+    if (descriptor_) descriptor_->cancel();
+  }
+
+ private:
+  boost::asio::posix::stream_descriptor& descriptor();  // opens it if necessary
+  void arm(int64_t in_ns);                              // 0 disarms
+
+  boost::asio::io_context& io_;
+  const Clock& clock_;
+  std::optional<boost::asio::posix::stream_descriptor> descriptor_;
+  std::optional<SteadyTime> due_;
+  uint64_t expirations_ = 0;
+  bool reading_ = false;
+};
+
+constexpr int64_t kWakeSecondNs = 1'000'000'000;
+
+WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock) : io_(io), clock_(clock) {
+  // A context without descriptors polls without a system call, and simulations never wait.
+  if (dynamic_cast<const ManualClock*>(&clock) == nullptr) descriptor();
+}
+
+boost::asio::posix::stream_descriptor& WakeTimer::descriptor() {
+  if (descriptor_) return *descriptor_;
+  boost::asio::posix::stream_descriptor opened(io_);
+  const int fd = ::timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
+  if (fd < 0)
+    throw boost::system::system_error(errno, boost::system::system_category(), "timerfd_create");
+  opened.assign(fd);
+  return descriptor_.emplace(std::move(opened));
+}
+
+void WakeTimer::set(std::optional<SteadyTime> due) {
+  if (due == due_) return;
+  due_ = due;
+  if (!due) return arm(0);
+  // The timeout is relative because a Clock may have any origin. It is set again if the machine
+  // was suspended between reading the clock and setting it.
+  SteadyTime now;
+  do {
+    now = clock_.steady_now();
+    arm(std::max<int64_t>(due->ns - now.ns, 1));
+  } while (clock_.steady_now().ns - now.ns > kWakeSecondNs);
+  if (reading_) return;
+  reading_ = true;
+  descriptor().async_read_some(
+      boost::asio::buffer(&expirations_, sizeof expirations_),
+      shard_handler([this](const boost::system::error_code& error, size_t) {
+        if (error == boost::asio::error::operation_aborted) return;
+        reading_ = false;
+        due_.reset();
+      }));
+}
+
+void WakeTimer::arm(int64_t in_ns) {
+  itimerspec timeout{};
+  timeout.it_value = {in_ns / kWakeSecondNs, in_ns % kWakeSecondNs};
+  // This call fails only for a bad descriptor or a malformed time.
+  (void)::timerfd_settime(descriptor().native_handle(), 0, &timeout, nullptr);
+}
 
 }  // namespace
 

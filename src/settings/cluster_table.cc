@@ -1,4 +1,4 @@
-#include "settings/cluster_table.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 

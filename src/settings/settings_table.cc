@@ -1,5 +1,5 @@
-#include "settings/cluster_table.h"
 #include "settings/oauth_settings.h"
+#include "tarrymq/settings/cluster_settings.h"
 
 namespace tarry {
 namespace {

@@ -96,7 +96,12 @@ void append_content(Sink& out, uint16_t channel, ByteSpan header, ByteSpan body,
 /// fields and copies.
 class DeliverTemplate {
  public:
-  DeliverTemplate(uint16_t channel, std::string_view consumer_tag);
+  DeliverTemplate(uint16_t channel, std::string_view consumer_tag) : channel_(channel) {
+    MethodWriter writer(detail::put_frame_head(prefix_.data(), FrameType::method, channel, 0));
+    writer.integer(method_id::basic_deliver);
+    writer.short_text(consumer_tag);
+    prefix_bytes_ = static_cast<uint16_t>(writer.at() - prefix_.data());
+  }
 
   /// `route`: exchange and routing key as two short strings; `header`: content header payload.
   template <FrameSink Sink>

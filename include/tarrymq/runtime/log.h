@@ -63,6 +63,11 @@ bool set_log_level(std::string_view level);
 std::string set_log_levels(std::string_view levels);
 /// True: each line is a JSON object {"time", "level", "category", "text"}; false: text.
 void set_log_json(bool json);
+/// The log is appended to this file from now on, made if it is missing; "" is stderr. With
+/// the same path again: closes it and opens what has the name now, so that a file that was moved
+/// away is left (log rotation). No line is lost or cut in two. Any thread. The error is what the
+/// system said; the log goes on where it was then.
+std::string set_log_file(const std::string& path);
 /// Writes what is buffered.
 void flush_logs();
 

@@ -26,6 +26,9 @@ struct ClusterSettings {
   ClusterSecrets secrets;
 };
 
+/// Returns the rows for etcd and the cluster. cluster_settings_fault() checks their values.
+std::vector<SettingRow> cluster_setting_rows();
+
 inline bool has_cluster(const Settings& settings) { return !settings.etcd_endpoints.empty(); }
 
 /// Reads the files that the settings name, and may ask the system for its name and addresses.

@@ -1,4 +1,4 @@
-#include "tarrymq/runtime/log_file.h"
+#include "tarrymq/runtime/log.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>
@@ -9,7 +9,6 @@
 #include <regex>
 
 #include "support/source_tree.h"
-#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {
