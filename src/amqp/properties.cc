@@ -89,7 +89,6 @@ void note_name(PropertiesView& out, std::string_view name) {
       if (name == "NServiceBus.FailedQ" || name == "x-exception-message") out.has_fault = true;
       break;
     case 22:
-      out.has_deduplication |= name == "x-deduplication-header";
       if (name == "x-exception-stacktrace") out.has_fault = true;
       break;
     default:
@@ -131,7 +130,7 @@ void reset(PropertiesView& out) {
     out.cluster_id.reset();
     out.timestamp.reset();
     out.has_cc = out.has_bcc = out.has_delivery_count = out.has_death = out.has_delay =
-        out.has_deduplication = out.has_fault = false;
+        out.has_fault = false;
   }
   out.body_size = 0;
   out.flags = 0;

@@ -24,10 +24,9 @@ class ServiceManager {
   /// SIGHUP is being acted on; ready() ends it.
   bool reloading() const;
   bool stopping() const;
-  /// Still alive: to be called more often than every watchdog_us(). Nothing is sent where nobody
+  /// Still alive: to be called more often than every `watchdog_us`. Nothing is sent where nobody
   /// waits for it.
   bool alive() const;
-  uint64_t watchdog_us() const { return watchdog_us_; }
 
  private:
   /// False: nobody is there, or it could not be sent.

@@ -174,12 +174,6 @@ std::vector<Binding> Exchange::unbind_any(size_t most) {
   return state_->store.remove_some(nullptr, most);
 }
 
-std::vector<Binding> Exchange::bindings() const {
-  BindingCursor cursor;
-  std::shared_lock lock(state_->mutex);
-  return state_->store.list(nullptr, cursor, SIZE_MAX, UINT64_MAX);
-}
-
 std::vector<Binding> Exchange::bindings_to(const Destination& destination) const {
   BindingCursor cursor;
   std::shared_lock lock(state_->mutex);

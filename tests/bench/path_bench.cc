@@ -27,6 +27,7 @@
 #include "sim/sim_disk.h"
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
+#include "support/manual_clock.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"

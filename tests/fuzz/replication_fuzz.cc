@@ -7,6 +7,7 @@
 #include "fault/storage/storage_world.h"
 #include "fuzz/storage_fuzz.h"
 #include "storage/offline/journal_snapshot.h"
+#include "support/manual_clock.h"
 #include "support/test_follower.h"
 #include "tarrymq/runtime/log.h"
 

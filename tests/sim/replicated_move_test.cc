@@ -3,6 +3,7 @@
 
 #include "sim/sim_machine.h"
 #include "storage/offline/store_digest.h"
+#include "support/manual_clock.h"
 #include "support/test_follower.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/runtime/log.h"

@@ -12,6 +12,7 @@
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
 #include "support/journal_sizes.h"
+#include "support/manual_clock.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/management/exchanges.h"

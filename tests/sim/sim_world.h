@@ -9,6 +9,7 @@
 #include "sim/sim_random.h"
 #include "sim/sim_report.h"
 #include "support/faulty_file_system.h"
+#include "support/manual_clock.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "storage/log/store_context.h"
+#include "support/manual_clock.h"
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"

@@ -10,6 +10,7 @@
 #include "storage/replication/follower_feed.h"
 #include "storage/replication/replica.h"
 #include "support/faulty_file_system.h"
+#include "support/manual_clock.h"
 
 namespace tarry {
 

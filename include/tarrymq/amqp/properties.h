@@ -40,7 +40,7 @@ struct PropertiesView {
   std::optional<uint64_t> timestamp;
   // What the header table holds at its top level, so that nobody has to look again.
   bool has_cc = false, has_bcc = false, has_delivery_count = false, has_death = false,
-       has_delay = false, has_deduplication = false;
+       has_delay = false;
   bool has_fault = false;  // A framework has marked the message for its error queue.
 
   /// `payload`: of a content header frame. The error text says what was malformed (it becomes 501).

@@ -155,7 +155,6 @@ class Exchange {
   /// Does the same for the bindings to any destination.
   std::vector<Binding> unbind_any(size_t most);
 
-  std::vector<Binding> bindings() const;  // in no order
   std::vector<Binding> bindings_to(const Destination& destination) const;
   std::vector<Binding> bindings_to(const Destination& destination, std::string_view key) const;
   /// These return the next bindings of a listing, at most `most`, and advance the cursor. A binding

@@ -59,12 +59,6 @@ class RunMap {
     }
     return true;
   }
-  /// Removes the first keys of front(), which must have that many.
-  void erase_front(uint64_t count) {
-    size_ -= count;
-    front().first += count;
-    if (front().first == front().end) nodes_.erase(nodes_.begin());
-  }
 
  private:
   struct Key {

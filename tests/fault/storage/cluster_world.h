@@ -7,6 +7,7 @@
 #include "fault/storage/storage_world.h"
 #include "storage/offline/store_digest.h"
 #include "storage/replication/loss_mark.h"
+#include "support/manual_clock.h"
 #include "support/test_follower.h"
 
 namespace tarry {

@@ -3,6 +3,7 @@
 #include "fault/storage/cluster_world.h"
 #include "storage/offline/journal_snapshot.h"
 #include "storage/segment/record_scanner.h"
+#include "support/manual_clock.h"
 
 namespace tarry {
 namespace {

@@ -7,6 +7,7 @@
 #include "storage/offline/journal_snapshot.h"
 #include "storage/offline/store_digest.h"
 #include "storage/replication/replica.h"
+#include "support/manual_clock.h"
 
 namespace tarry {
 namespace {

@@ -16,6 +16,7 @@
 #include "storage/store_impl.h"
 #include "support/faulty_file_system.h"
 #include "support/journal_sizes.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"

@@ -11,6 +11,7 @@
 
 #include "sim/sim_machine.h"
 #include "storage/offline/store_digest.h"
+#include "support/manual_clock.h"
 #include "support/test_follower.h"
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/retries.h"

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <stdexcept>
 
+#include "support/manual_clock.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/runtime/clock.h"
 

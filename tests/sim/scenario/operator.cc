@@ -3,6 +3,7 @@
 #include <stdexcept>
 
 #include "sim/scenario/encoding.h"
+#include "support/manual_clock.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/policies.h"

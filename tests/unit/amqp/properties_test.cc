@@ -181,8 +181,7 @@ TEST(Properties, KnownHeadersAreSeenAtTheTopLevelOnly) {
       {"BCC", &PropertiesView::has_bcc},
       {"x-death", &PropertiesView::has_death},
       {"x-delay", &PropertiesView::has_delay},
-      {"x-delivery-count", &PropertiesView::has_delivery_count},
-      {"x-deduplication-header", &PropertiesView::has_deduplication}};
+      {"x-delivery-count", &PropertiesView::has_delivery_count}};
   for (const auto& [name, flag] : names) {
     PropertiesBuilder b;
     b.headers = FieldTable{};

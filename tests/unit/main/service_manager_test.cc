@@ -68,10 +68,9 @@ TEST_F(ServiceManagerTest, WatchesTheProcessThatItMeans) {
   ::setenv("NOTIFY_SOCKET", path_.c_str(), 1);
   ::setenv("WATCHDOG_USEC", "5000000", 1);
   ::setenv("WATCHDOG_PID", std::to_string(::getpid()).c_str(), 1);
-  EXPECT_EQ(ServiceManager::from_environment().watchdog_us(), 5'000'000u);
   EXPECT_TRUE(ServiceManager::from_environment().alive());
   ::setenv("WATCHDOG_PID", "1", 1);
-  EXPECT_EQ(ServiceManager::from_environment().watchdog_us(), 0u);
+  EXPECT_FALSE(ServiceManager::from_environment().alive());
   for (const char* name : {"NOTIFY_SOCKET", "WATCHDOG_USEC", "WATCHDOG_PID"}) ::unsetenv(name);
 }
 

@@ -1,5 +1,6 @@
 #include <gtest/gtest.h>
 
+#include "support/manual_clock.h"
 #include "tarrymq/monitor/history.h"
 #include "tarrymq/runtime/process_memory.h"
 

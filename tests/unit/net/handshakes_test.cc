@@ -3,6 +3,7 @@
 #include <csignal>
 #include <memory>
 
+#include "support/manual_clock.h"
 #include "support/tls_client.h"
 #include "tarrymq/net/listener.h"
 #include "unit/session/harness.h"

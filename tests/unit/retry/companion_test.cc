@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "storage/due/due_store.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {

@@ -68,7 +68,8 @@ TEST(Bindings, AreTheSameOnDestinationKeyAndArguments) {
     EXPECT_TRUE(*x->bind(queue(2), "k", {}));
     EXPECT_TRUE(*x->bind(Destination::to_exchange("q1"), "k", {})) << "an exchange is no queue";
     EXPECT_EQ(x->binding_count(), 5U);
-    EXPECT_EQ(x->bindings().size(), 5U);
+    BindingCursor cursor;
+    EXPECT_EQ(x->bindings(cursor, SIZE_MAX).size(), 5U);
     EXPECT_EQ(x->bindings_to(queue(1)).size(), 3U);
     EXPECT_FALSE(x->unbind(queue(1), "k", one("n", FieldValue::int64(6))));
     EXPECT_FALSE(x->unbind(queue(3), "k", {}));
@@ -99,7 +100,8 @@ TEST(Bindings, ListWhatWasBound) {
   auto x = make_exchange("headers");
   const FieldTable arguments = one("x-match", FieldValue::text("any"));
   ASSERT_TRUE(*x->bind(queue(7), "the key", arguments));
-  const auto list = x->bindings();
+  BindingCursor cursor;
+  const auto list = x->bindings(cursor, SIZE_MAX);
   ASSERT_EQ(list.size(), 1U);
   EXPECT_EQ(list[0].destination, queue(7));
   EXPECT_EQ(list[0].key, "the key");

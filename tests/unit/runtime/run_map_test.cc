@@ -28,7 +28,7 @@ TEST(RunMap, BehavesLikeAMap) {
       map.set(group, number, action, count);
       for (uint64_t i = 0; i < count; ++i) model[{group, number + i}] = action;
     } else if (action == 2 && !map.empty()) {
-      map.erase_front(1);
+      ASSERT_TRUE(map.erase(uint64_t{map.front().group}, map.front().first));
       model.erase(model.begin());
     } else {
       ASSERT_EQ(map.erase(group, number), model.erase({group, number}) == 1);

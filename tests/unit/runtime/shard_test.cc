@@ -12,6 +12,7 @@
 #include <thread>
 #include <vector>
 
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard_handler.h"
 #include "tarrymq/runtime/slices.h"

@@ -12,6 +12,7 @@
 #include <string>
 #include <vector>
 
+#include "support/manual_clock.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/amqp/methods.h"

@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "storage/due/due_store.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/due_index.h"
 

@@ -11,6 +11,7 @@
 
 #include "storage/due/due_store.h"
 #include "storage/files/read_alarm.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/due_index.h"
 

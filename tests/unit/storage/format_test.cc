@@ -10,6 +10,7 @@
 #include "storage/format/record_codec.h"
 #include "storage/format/segment_index.h"
 #include "storage/store_impl.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/storage/file_system.h"
 #include "tarrymq/storage/replication.h"

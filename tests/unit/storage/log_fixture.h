@@ -9,6 +9,7 @@
 
 #include "storage/store_impl.h"
 #include "support/journal_sizes.h"
+#include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/file_system.h"
