@@ -65,7 +65,7 @@ std::string delay_in_words(const PropertiesView& properties) {
   const auto field = find_field(properties.headers, kDelayHeader);
   if (!field) return "none";
   const FieldValue value = field_value(*field);
-  return "the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) + "'";
+  return value_in_words(&value);
 }
 
 uint64_t delayed_until(uint64_t now_ms, uint64_t delay_ms) {

@@ -8,6 +8,7 @@
 
 #include "amqp/append_be.h"
 #include "tarrymq/amqp/method_writer.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 
@@ -39,16 +40,6 @@ namespace {
 void put_sized(std::string& out, std::string_view bytes) {
   append_be(out, static_cast<uint32_t>(bytes.size()));
   out.append(bytes);
-}
-
-/// Reserves the size, lets `content` append, and then fills the size in.
-template <class Content>
-void put_measured(std::string& out, Content&& content) {
-  const size_t at = out.size();
-  append_be(out, uint32_t{0});
-  content();
-  store_be(reinterpret_cast<std::byte*>(out.data()) + at,
-           static_cast<uint32_t>(out.size() - at - 4));
 }
 
 void put_value(std::string& out, const FieldValue& field);
@@ -225,20 +216,14 @@ struct TextMaker {
   }
   std::string operator()(const std::string& v) const { return v; }
   std::string operator()(const FieldArray& v) const {
-    std::string out = "[";
-    for (const FieldValue& element : v) {
-      if (out.size() > 1) out += ", ";
-      out += element.to_text();
-    }
-    return out + "]";
+    std::string out;
+    for (const FieldValue& element : v) add_listed(out, element.to_text());
+    return "[" + out + "]";
   }
   std::string operator()(const FieldTable& v) const {
-    std::string out = "{";
-    for (const auto& [name, value] : v.entries) {
-      if (out.size() > 1) out += ", ";
-      out += name + ": " + value.to_text();
-    }
-    return out + "}";
+    std::string out;
+    for (const auto& [name, value] : v.entries) add_listed(out, name + ": " + value.to_text());
+    return "{" + out + "}";
   }
 };
 

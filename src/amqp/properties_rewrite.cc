@@ -118,40 +118,36 @@ void append_with_delivery_count(std::string& out, ByteSpan header_payload,
 void append_with_number(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                         std::string_view name, uint64_t number) {
   append_front(out, header_payload, view, view.flags | property_flag::headers);
-  const size_t table_at = out.size();
-  append_be(out, uint32_t{0});
-  if (!view.headers.empty()) append_entries_without(out, view.headers, name);
-  out.append(1, static_cast<char>(name.size())).append(name).push_back('l');
-  append_be(out, number);
-  store_be(reinterpret_cast<std::byte*>(out.data()) + table_at,
-           static_cast<uint32_t>(out.size() - table_at - 4));
+  put_measured(out, [&] {
+    if (!view.headers.empty()) append_entries_without(out, view.headers, name);
+    out.append(1, static_cast<char>(name.size())).append(name).push_back('l');
+    append_be(out, number);
+  });
   append(out, back_of(header_payload, view));
 }
 
 void append_with_last_error(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                             int64_t count, std::string_view last_error) {
   append_front(out, header_payload, view, view.flags | property_flag::headers);
-  const size_t table_at = out.size();
-  append_be(out, uint32_t{0});
-  if (!view.headers.empty()) {
-    append_entries_without(out, view.headers, kLastError,
-                           count > 0 ? kDeliveryCount : std::string_view());
-  }
-  const auto name = [&out](std::string_view text) {
-    out.push_back(static_cast<char>(text.size()));
-    out.append(text);
-  };
-  if (count > 0) {
-    name(kDeliveryCount);
-    out.push_back('l');
-    append_be(out, static_cast<uint64_t>(count));
-  }
-  name(kLastError);
-  out.push_back('S');
-  append_be(out, static_cast<uint32_t>(last_error.size()));
-  out.append(last_error);
-  store_be(reinterpret_cast<std::byte*>(out.data()) + table_at,
-           static_cast<uint32_t>(out.size() - table_at - 4));
+  put_measured(out, [&] {
+    if (!view.headers.empty()) {
+      append_entries_without(out, view.headers, kLastError,
+                             count > 0 ? kDeliveryCount : std::string_view());
+    }
+    const auto name = [&out](std::string_view text) {
+      out.push_back(static_cast<char>(text.size()));
+      out.append(text);
+    };
+    if (count > 0) {
+      name(kDeliveryCount);
+      out.push_back('l');
+      append_be(out, static_cast<uint64_t>(count));
+    }
+    name(kLastError);
+    out.push_back('S');
+    append_be(out, static_cast<uint32_t>(last_error.size()));
+    out.append(last_error);
+  });
   append(out, back_of(header_payload, view));
 }
 
@@ -159,11 +155,7 @@ void append_without_header(std::string& out, ByteSpan header_payload, const Prop
                            std::string_view name) {
   if (view.headers.empty()) return append(out, header_payload);
   append_front(out, header_payload, view, view.flags);
-  const size_t table_at = out.size();
-  append_be(out, uint32_t{0});
-  append_entries_without(out, view.headers, name);
-  store_be(reinterpret_cast<std::byte*>(out.data()) + table_at,
-           static_cast<uint32_t>(out.size() - table_at - 4));
+  put_measured(out, [&] { append_entries_without(out, view.headers, name); });
   append(out, back_of(header_payload, view));
 }
 

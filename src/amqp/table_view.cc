@@ -130,9 +130,6 @@ FieldArray build_array(ByteSpan elements) {
   return out;
 }
 
-float bits_to_float(uint32_t bits) { return std::bit_cast<float>(bits); }
-double bits_to_double(uint64_t bits) { return std::bit_cast<double>(bits); }
-
 }  // namespace
 
 FieldValue field_value(const FieldView& field) {
@@ -142,9 +139,9 @@ FieldValue field_value(const FieldView& field) {
     case 't':
       return {type, *p != std::byte{0}};
     case 'f':
-      return {type, bits_to_float(load_be<uint32_t>(p))};
+      return {type, std::bit_cast<float>(load_be<uint32_t>(p))};
     case 'd':
-      return {type, bits_to_double(load_be<uint64_t>(p))};
+      return {type, std::bit_cast<double>(load_be<uint64_t>(p))};
     case 'D':
       return {type, FieldDecimal{std::to_integer<uint8_t>(p[0]), load_be<int32_t>(p + 1)}};
     case 'T':

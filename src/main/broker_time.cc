@@ -2,8 +2,6 @@
 
 #include <time.h>
 
-#include <cinttypes>
-#include <cstdio>
 #include <cstdlib>
 #include <fstream>
 #include <sstream>
@@ -26,14 +24,11 @@ uint32_t line_checksum(std::string_view text) {
 }
 
 std::string time_line(const StoredTime& time, int version) {
-  char line[96];
-  std::snprintf(line, sizeof line, "tarrymq-clock %d %" PRId64 " %" PRId64 " ", version,
-                time.offset_ns, time.broker_ns);
-  std::string text = line;
+  std::string text =
+      fmt::format("tarrymq-clock {} {} {} ", version, time.offset_ns, time.broker_ns);
   if (version >= 3)
     text += std::to_string(time.boot.ns) + " " + (time.boot.id.empty() ? "-" : time.boot.id) + " ";
-  std::snprintf(line, sizeof line, "%08" PRIx32 "\n", line_checksum(text));
-  return text + line;
+  return fmt::format("{}{:08x}\n", text, line_checksum(text));
 }
 
 /// Returns nothing unless `text` is exactly a line that some version has written.

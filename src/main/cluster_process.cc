@@ -67,7 +67,6 @@ class NodeRequests {
 
   /// The signals must be blocked. The error is a line for the operator.
   static Result<std::unique_ptr<NodeRequests>, std::string> open();
-  ~NodeRequests();
 
   /// Any thread may call these three.
   void change(const std::function<void(Open&)>& edit);
@@ -78,26 +77,18 @@ class NodeRequests {
   int wait() const;
 
  private:
-  NodeRequests(int signals, int event) : signals_(signals), event_(event) {}
-
-  const int signals_, event_;
+  Descriptor signals_, event_;
   mutable std::mutex mutex_;
   Open open_;
 };
 
 Result<std::unique_ptr<NodeRequests>, std::string> NodeRequests::open() {
   const sigset_t awaited = awaited_signals();
-  const int signals = ::signalfd(-1, &awaited, SFD_NONBLOCK | SFD_CLOEXEC);
-  const int event = signals < 0 ? -1 : ::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
-  if (event >= 0) return std::unique_ptr<NodeRequests>(new NodeRequests(signals, event));
-  const std::string line = "cannot start: " + std::generic_category().message(errno);
-  if (signals >= 0) ::close(signals);
-  return line;
-}
-
-NodeRequests::~NodeRequests() {
-  ::close(signals_);
-  ::close(event_);
+  auto requests = std::make_unique<NodeRequests>();
+  requests->signals_ = Descriptor(::signalfd(-1, &awaited, SFD_NONBLOCK | SFD_CLOEXEC));
+  if (requests->signals_) requests->event_ = Descriptor(::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC));
+  if (!requests->event_) return "cannot start: " + std::generic_category().message(errno);
+  return requests;
 }
 
 void NodeRequests::change(const std::function<void(Open&)>& edit) {
@@ -110,16 +101,16 @@ NodeRequests::Open NodeRequests::peek() const {
   return open_;
 }
 
-void NodeRequests::wake() const { ::eventfd_write(event_, 1); }
+void NodeRequests::wake() const { ::eventfd_write(event_.get(), 1); }
 
 int NodeRequests::wait() const {
-  pollfd awaited[] = {{signals_, POLLIN, 0}, {event_, POLLIN, 0}};
+  pollfd awaited[] = {{signals_.get(), POLLIN, 0}, {event_.get(), POLLIN, 0}};
   ::poll(awaited, 2, 1000);
   signalfd_siginfo signal{};
-  if (::read(signals_, &signal, sizeof signal) == sizeof signal)
+  if (::read(signals_.get(), &signal, sizeof signal) == sizeof signal)
     return static_cast<int>(signal.ssi_signo);
   eventfd_t count = 0;
-  ::eventfd_read(event_, &count);
+  ::eventfd_read(event_.get(), &count);
   return 0;
 }
 

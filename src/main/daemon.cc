@@ -150,11 +150,7 @@ void Daemon::reload(const Settings& settings) {
 
 /// A port that is in use should be known before the slow steps of the start.
 std::string Daemon::probe_ports() const {
-  for (auto [name, port] : {std::pair{"amqp_port", settings_.amqp_port},
-                            {"amqps_port", settings_.amqps_port},
-                            {"http_port", settings_.http_port},
-                            {"https_port", settings_.https_port},
-                            {"metrics_port", settings_.metrics_port}}) {
+  for (auto [name, port] : client_ports(settings_)) {
     if (port == 0) continue;
     const auto open = open_port(settings_.bind_addresses, static_cast<uint16_t>(port), name);
     if (!open) return open.error();

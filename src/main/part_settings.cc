@@ -12,12 +12,9 @@ namespace tarry {
 std::string client_ports_text(const Settings& settings) {
   const std::vector<std::string>& addresses = settings.bind_addresses;
   std::string text;
-  for (auto [name, port] : {std::pair{"amqp", settings.amqp_port},
-                            {"amqps", settings.amqps_port},
-                            {"http", settings.http_port},
-                            {"https", settings.https_port},
-                            {"metrics", settings.metrics_port}}) {
-    if (port != 0) text += name + (" " + host_and_port(addresses.front(), port)) + ", ";
+  for (auto [name, port] : client_ports(settings)) {
+    const std::string_view protocol = name.substr(0, name.find('_'));
+    if (port != 0) text += fmt::format("{} {}, ", protocol, host_and_port(addresses.front(), port));
   }
   for (size_t i = 1; i < addresses.size(); ++i) text += "also on " + addresses[i] + ", ";
   return text;

@@ -10,6 +10,7 @@
 
 #include "tarrymq/runtime/calendar_text.h"
 #include "tarrymq/runtime/text.h"
+#include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
 namespace {
@@ -144,12 +145,10 @@ std::string stored_duration_text(uint64_t ms) {
 std::optional<uint64_t> parse_instant_ms(std::string_view text, uint64_t now_ms, Towards towards) {
   text = without_white_space(text);
   if (text == "now") return now_ms;
-  uint64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  if (error == std::errc{} && end == text.data() + text.size()) {
+  if (const auto number = whole_number<uint64_t>(text)) {
     // Seconds would pass for a day in January 1970, and everything is later than that.
-    const bool is_seconds = number > now_ms / 2000 && number < now_ms / 500;
-    return is_seconds || number > INT64_MAX ? std::nullopt : std::optional(number);
+    const bool is_seconds = *number > now_ms / 2000 && *number < now_ms / 500;
+    return is_seconds || *number > uint64_t{INT64_MAX} ? std::nullopt : number;
   }
   if (text.find(':') != text.npos) return calendar_ms_of(std::string(text));
   if (text.ends_with(" ago")) {

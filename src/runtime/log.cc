@@ -25,10 +25,13 @@ namespace tarry {
 namespace {
 
 constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%e%z %l %n: %v";
+/// Each line is a JSON object, for machines that gather logs.
+constexpr const char* kJsonPattern =
+    R"({"time":"%Y-%m-%dT%H:%M:%S.%e%z","level":"%l","category":"%n","text":"%*"})";
 constexpr size_t kKeptLines = 5'000;
 constexpr size_t kLineBytesMax = 4'096;     // of one line's text
 constexpr size_t kKeptTextBytes = 1 << 20;  // of all lines
-constexpr const char* kLevels[] = {"trace", "debug", "info", "warning", "error", "off"};
+constexpr std::string_view kLevels[] = {"trace", "debug", "info", "warning", "error", "off"};
 
 std::string_view level_word(spdlog::level::level_enum level) {
   const auto word = spdlog::level::to_string_view(level);
@@ -95,44 +98,26 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
   std::atomic<uint64_t> last_{0};
 };
 
-/// `text` is printable.
-void append_json_text(std::string& out, std::string_view text) {
-  out.push_back('"');
-  for (const char c : text) {
-    if (c == '"' || c == '\\') out.push_back('\\');
-    out.push_back(c);
-  }
-  out.push_back('"');
-}
-
-std::unique_ptr<spdlog::formatter> text_formatter() {
-  return std::make_unique<spdlog::pattern_formatter>(kTextPattern);
-}
-
-/// Each line a JSON object, for machines that gather logs.
-class JsonFormatter final : public spdlog::formatter {
+/// Writes the text of a line, which is printable, as the content of a JSON string.
+class JsonText final : public spdlog::custom_flag_formatter {
  public:
-  void format(const spdlog::details::log_msg& message, spdlog::memory_buf_t& into) override {
-    std::string line = "{\"time\":";
-    spdlog::memory_buf_t time;
-    time_.format(message, time);
-    append_json_text(line, {time.data(), time.size()});
-    line += ",\"level\":";
-    append_json_text(line, level_word(message.level));
-    line += ",\"category\":";
-    append_json_text(line, {message.logger_name.data(), message.logger_name.size()});
-    line += ",\"text\":";
-    append_json_text(line, {message.payload.data(), message.payload.size()});
-    line += "}\n";
-    into.append(line.data(), line.data() + line.size());
+  void format(const spdlog::details::log_msg& message, const std::tm&,
+              spdlog::memory_buf_t& into) override {
+    for (const char c : message.payload) {
+      if (c == '"' || c == '\\') into.push_back('\\');
+      into.push_back(c);
+    }
   }
-  std::unique_ptr<spdlog::formatter> clone() const override {
-    return std::make_unique<JsonFormatter>();
+  std::unique_ptr<custom_flag_formatter> clone() const override {
+    return std::make_unique<JsonText>();
   }
-
- private:
-  spdlog::pattern_formatter time_{"%Y-%m-%dT%H:%M:%S.%e%z", spdlog::pattern_time_type::local, ""};
 };
+
+std::unique_ptr<spdlog::formatter> line_formatter(const char* pattern) {
+  auto formatter = std::make_unique<spdlog::pattern_formatter>();
+  formatter->add_flag<JsonText>('*').set_pattern(pattern);
+  return formatter;
+}
 
 /// Lines to stderr or to a file, each with one write, so that nothing is in between when the file
 /// changes. Lines that the file cannot take go to stderr.
@@ -185,7 +170,7 @@ struct Logs {
   std::map<std::string, spdlog::level::level_enum, std::less<>> levels;  // of rooms that differ
   std::map<std::string, Logger, std::less<>> loggers;
 
-  Logs() { out->set_formatter(text_formatter()); }
+  Logs() { out->set_formatter(line_formatter(kTextPattern)); }
   spdlog::level::level_enum level_of(std::string_view room) const {
     const auto own = levels.find(room);
     return own == levels.end() ? level : own->second;
@@ -218,10 +203,7 @@ std::string unknown_category(std::string_view name) {
   return "unknown category; expected one of " + all;
 }
 
-bool is_level(std::string_view word) {
-  return std::any_of(std::begin(kLevels), std::end(kLevels),
-                     [&](const char* known) { return word == known; });
-}
+bool is_level(std::string_view word) { return std::ranges::count(kLevels, word) > 0; }
 
 }  // namespace
 
@@ -283,10 +265,7 @@ std::string set_log_levels(std::string_view levels) {
 void set_log_json(bool json) {
   Logs& all = logs();
   std::lock_guard lock(all.mutex);
-  if (json)
-    all.out->set_formatter(std::make_unique<JsonFormatter>());
-  else
-    all.out->set_formatter(text_formatter());
+  all.out->set_formatter(line_formatter(json ? kJsonPattern : kTextPattern));
 }
 
 std::string set_log_file(const std::string& path) { return logs().out->open(path); }

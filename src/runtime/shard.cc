@@ -153,8 +153,9 @@ struct Shard::Wakeup {
 
   Shard& shard;
   WakeTimer timer;
-  using Keep = boost::asio::executor_work_guard<boost::asio::io_context::executor_type>;
-  std::unique_ptr<Keep> keep;
+  /// Without work of its own a context would call itself finished, and not wait.
+  boost::asio::executor_work_guard<boost::asio::io_context::executor_type> keep{
+      shard.io_->get_executor()};
   Ownership ownership;
   std::deque<Task> line;    // from post_slice()
   size_t receipts_due = 0;  // of shards that have mail from a turn with long work
@@ -237,10 +238,7 @@ Shard::Shard(ShardId id, const Clock& clock)
       now_(clock.wall_now()),
       steady_now_(clock.steady_now()),
       timers_(steady_now_),
-      wakeup_(std::make_unique<Wakeup>(*this)) {
-  // Without work of its own a context would call itself finished, and not wait.
-  wakeup_->keep = std::make_unique<Wakeup::Keep>(boost::asio::make_work_guard(*io_));
-}
+      wakeup_(std::make_unique<Wakeup>(*this)) {}
 
 Shard::~Shard() {
   // What has a hook may live on in another shard's mail.
@@ -460,10 +458,8 @@ void Shard::stop() {
 }
 
 bool Shard::run_turn_for_test() {
-  Shard* before = current_shard;
-  current_shard = this;
-  bool any = turn(false);
-  current_shard = before;
+  bool any = false;
+  run_as_shard(*this, [&] { any = turn(false); });
   return any;
 }
 

@@ -42,7 +42,7 @@ bool is_loopback_host(const std::string& host) {
   return address ? address->is_loopback() : host == "localhost";
 }
 
-std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPort parsed) {
+std::optional<HostPort> parse_host_and_port(std::string_view text, HostPort parsed) {
   text = without_white_space(text);
   if (text.empty()) return parsed;
   std::string_view host = text;

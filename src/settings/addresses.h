@@ -6,22 +6,16 @@
 #include <vector>
 
 #include "tarrymq/io/listening.h"
+#include "tarrymq/io/socket_address.h"
 #include "tarrymq/settings/settings.h"
 
 namespace tarry {
 
 SettingError setting_error(std::string_view name, std::string_view value, std::string_view why);
 
-struct HostAndPort {
-  std::string host;  // without brackets
-  uint16_t port = 0;
-
-  std::string text() const { return host_and_port(host, port); }
-};
-
 /// Parses "host:port", "[v6]:port", a host alone, ":port" or "port". A missing part keeps the value
 /// that it has in `parsed`.
-std::optional<HostAndPort> parse_host_and_port(std::string_view text, HostAndPort parsed);
+std::optional<HostPort> parse_host_and_port(std::string_view text, HostPort parsed);
 
 bool is_plain_name(std::string_view name);
 bool is_wildcard_host(const std::string& host);

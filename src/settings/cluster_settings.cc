@@ -61,7 +61,7 @@ Result<std::vector<Uri>, SettingError> parse_etcd_endpoints(const Settings& s) {
 struct ClusterAddresses {
   std::vector<std::string> bind_hosts;
   uint16_t bind_port = 0;
-  HostAndPort advertise;  // Its host is a wildcard if it must be the host name.
+  HostPort advertise;  // Its host is a wildcard if it must be the host name.
   std::vector<Uri> etcd;
 };
 
@@ -155,11 +155,7 @@ std::optional<SettingError> wrong_cluster_setting(const Settings& s) {
     return setting_error("cluster_name", s.cluster_name, kClusterNameRule);
   if (!s.cluster_node.empty() && !is_cluster_name(s.cluster_node))
     return setting_error("cluster_node", s.cluster_node, kClusterNameRule);
-  for (const auto& [name, port] : {std::pair{"amqp_port", s.amqp_port},
-                                   {"amqps_port", s.amqps_port},
-                                   {"http_port", s.http_port},
-                                   {"https_port", s.https_port},
-                                   {"metrics_port", s.metrics_port}}) {
+  for (const auto& [name, port] : client_ports(s)) {
     if (port != addresses->bind_port) continue;
     return setting_error("cluster_bind", host_and_port(addresses->bind_hosts.front(), port),
                          "its port must differ from " + std::string(name));

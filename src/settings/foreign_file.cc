@@ -23,10 +23,8 @@ std::string_view bare_value(std::string_view value, ForeignFile::Format format, 
 }
 
 bool is_lavinmq_section(std::string_view name) {
-  for (const char* known : {"main", "amqp", "mgmt", "mqtt", "clustering"}) {
-    if (name == known) return true;
-  }
-  return false;
+  constexpr std::string_view kSections[] = {"main", "amqp", "mgmt", "mqtt", "clustering"};
+  return std::ranges::count(kSections, name) > 0;
 }
 
 }  // namespace

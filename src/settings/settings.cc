@@ -71,20 +71,13 @@ std::string unknown_name(std::string_view name, std::string_view source) {
 }
 
 std::string clashing_ports(const Settings& s) {
-  struct Port {
-    std::string_view name;
-    uint64_t number;
-  };
-  const Port ports[] = {{"amqp_port", s.amqp_port},
-                        {"amqps_port", s.amqps_port},
-                        {"http_port", s.http_port},
-                        {"https_port", s.https_port},
-                        {"metrics_port", s.metrics_port}};
-  for (size_t i = 0; i < std::size(ports); ++i) {
-    for (size_t j = i + 1; j < std::size(ports); ++j) {
-      if (ports[i].number == 0 || ports[i].number != ports[j].number) continue;
-      return "bad setting " + std::string(ports[j].name) + " = \"" +
-             std::to_string(ports[j].number) + "\": must differ from " + std::string(ports[i].name);
+  const auto ports = client_ports(s);
+  for (size_t i = 0; i < ports.size(); ++i) {
+    for (size_t j = i + 1; j < ports.size(); ++j) {
+      const auto [name, number] = ports[j];
+      if (number == 0 || number != ports[i].second) continue;
+      return fmt::format("bad setting {} = \"{}\": must differ from {}", name, number,
+                         ports[i].first);
     }
   }
   return {};
@@ -210,12 +203,9 @@ std::string setting_allowed(const SettingRow& row) {
   }
   if (std::holds_alternative<bool Settings::*>(row.field)) return "true or false";
   if (row.choices.empty()) return row.may_be_empty ? "any text" : "a text value that is not empty";
-  std::string allowed = "one of ";
-  for (auto word : items_of(row.choices, "|")) {
-    if (!allowed.ends_with(" ")) allowed += ", ";
-    allowed += word;
-  }
-  return allowed;
+  std::string choices;
+  for (const std::string_view word : items_of(row.choices, "|")) add_listed(choices, word);
+  return "one of " + choices;
 }
 
 Result<Settings, SettingError> resolve_settings(std::span<const SettingLayer> layers) {

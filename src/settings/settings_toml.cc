@@ -27,11 +27,9 @@ std::optional<toml::parse_result> parse_toml(std::string_view text, std::string_
 
 /// Whether the text that stands for another type would be taken as the value.
 bool takes_any_text(std::string_view name) {
-  const auto rows = setting_rows();
-  return std::any_of(rows.begin(), rows.end(), [name](const SettingRow& row) {
-    return row.name == name && row.choices.empty() &&
-           std::holds_alternative<std::string Settings::*>(row.field);
-  });
+  const SettingRow* row = find_setting_row(name);
+  return row != nullptr && row->choices.empty() &&
+         std::holds_alternative<std::string Settings::*>(row->field);
 }
 
 std::optional<std::string> joined_array(const toml::array& items, const char* between) {
@@ -46,11 +44,9 @@ std::optional<std::string> joined_array(const toml::array& items, const char* be
 
 /// Joins an array of strings with commas if the setting is a list.
 std::optional<std::string> joined_list(std::string_view name, const toml::node& node) {
-  const auto is_this_list = [name](const SettingRow& row) {
-    return row.name == name && row.is_list;
-  };
+  const SettingRow* row = find_setting_row(name);
   const toml::array* items = node.as_array();
-  if (items == nullptr || std::ranges::none_of(setting_rows(), is_this_list)) return std::nullopt;
+  if (items == nullptr || row == nullptr || !row->is_list) return std::nullopt;
   return joined_array(*items, ",");
 }
 

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <boost/locale/utf.hpp>
 #include <cstddef>
 #include <cstdint>
 #include <string_view>
@@ -14,20 +15,11 @@ struct Utf8Character {
 /// Decodes the start of a text that is not empty. It follows RFC 3629, which allows no overlong
 /// forms and no surrogates.
 inline Utf8Character first_character(std::string_view text) {
-  const auto octet = [&](size_t i) { return static_cast<unsigned char>(text[i]); };
-  const unsigned char lead = octet(0);
-  if (lead < 0x80) return {lead, 1};
-  const size_t more = lead >= 0xf0 ? 3 : lead >= 0xe0 ? 2 : 1;
-  if (lead < 0xc2 || lead > 0xf4 || text.size() <= more) return {};
-  const unsigned char least = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-  const unsigned char most = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-  if (octet(1) < least || octet(1) > most) return {};
-  uint32_t code = lead & (0x3fU >> more);
-  for (size_t n = 1; n <= more; ++n) {
-    if ((octet(n) & 0xc0) != 0x80) return {};
-    code = code << 6 | (octet(n) & 0x3fU);
-  }
-  return {code, more + 1};
+  namespace utf = boost::locale::utf;
+  auto next = text.begin();
+  const utf::code_point code = utf::utf_traits<char>::decode(next, text.end());
+  if (code == utf::illegal || code == utf::incomplete) return {};
+  return {code, static_cast<size_t>(next - text.begin())};
 }
 
 inline bool is_utf8(std::string_view text) {

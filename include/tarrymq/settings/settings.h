@@ -1,5 +1,6 @@
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <span>
 #include <string>
@@ -51,6 +52,15 @@ struct Settings {
   bool gives_default_password = false;      // It does not merely have its default.
   std::vector<std::string> bind_addresses;  // numeric; look_up_bind() sets them
 };
+
+/// Returns the names and values of the settings for the ports of clients. 0 is no port.
+inline std::array<std::pair<std::string_view, uint64_t>, 5> client_ports(const Settings& s) {
+  return {{{"amqp_port", s.amqp_port},
+           {"amqps_port", s.amqps_port},
+           {"http_port", s.http_port},
+           {"https_port", s.https_port},
+           {"metrics_port", s.metrics_port}}};
+}
 
 /// The declaration of one setting; all else (flags, TOML keys, environment names, `--help`, the
 /// check of config/tarrymq.toml) is derived from it.
