@@ -87,7 +87,7 @@ ReleasedMessage release_from_delay(ByteSpan header, const PropertiesView& proper
       if (key.text()) out.more_keys.push_back(*key.text());
     }
   }
-  hide_blind_keys(*headers);  // Older releases stored it in any place.
+  hide_blind_keys(*headers);  // A stored message may have it in any place.
   const uint64_t ms = delay_of(properties).ms;
   const int64_t negated =
       ms > static_cast<uint64_t>(INT64_MAX) ? INT64_MIN : -static_cast<int64_t>(ms);

@@ -309,7 +309,6 @@ std::string Daemon::finish_import() {
   return {};
 }
 
-/// The server also records the timeline, so it runs even without a port.
 std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   if (settings_.http_port == 0 && !https_tls_) return {};
   HttpSettings http;

@@ -43,8 +43,8 @@ struct ClusterMember {
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
   /// For how long it has been out of sync or without a link, and its copy has not advanced.
   uint64_t stalled_ms = 0;
-  /// By how much its time of day is at least ahead of the leader's, or behind it if negative. Older
-  /// programs do not tell their time.
+  /// By how much its time of day is at least ahead of the leader's, or behind it if negative. It is
+  /// empty until the member has told its time.
   std::optional<int64_t> clock_ahead_ms;
 };
 

@@ -32,8 +32,7 @@ std::string duration_form(const DurationRule& rule = {});
 std::string duration_text(uint64_t ms);
 /// Writes a measured duration in the same way, but only its two largest units.
 std::string rough_duration_text(uint64_t ms);
-/// Writes a whole number with one unit, such as "90m". Stored texts need this form, because older
-/// releases read no other.
+/// Writes a whole number with one unit, such as "90m". Stored texts have this form.
 std::string stored_duration_text(uint64_t ms);
 
 /// Says whether a duration that stands for an instant lies before now or after it.
