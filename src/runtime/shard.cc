@@ -87,7 +87,7 @@ constexpr int64_t kWakeSecondNs = 1'000'000'000;
 
 WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock) : io_(io), clock_(clock) {
   // A context without descriptors polls without a system call, and simulations never wait.
-  if (dynamic_cast<const SystemClock*>(&clock) != nullptr) descriptor();
+  if (!clock.is_manual()) descriptor();
 }
 
 boost::asio::posix::stream_descriptor& WakeTimer::descriptor() {

@@ -12,6 +12,7 @@ class ManualClock final : public Clock {
   SteadyTime steady_now() const override { return steady_; }
   WallTime wall_now() const override { return wall_; }
   WallTime system_now() const override { return {wall_.ns + system_step_ns_}; }
+  bool is_manual() const override { return true; }
   void advance_ms(int64_t ms) { advance_ns(ms * 1'000'000); }
   void advance_ns(int64_t ns) {
     steady_.ns += ns;

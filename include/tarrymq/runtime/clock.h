@@ -36,6 +36,8 @@ class Clock {
   virtual WallTime wall_now() const = 0;
   /// The system's wall clock as it is, for what people read (`x-death` time, logs).
   virtual WallTime system_now() const = 0;
+  /// True for the clock of a simulation, for which no shard ever waits.
+  virtual bool is_manual() const { return false; }
 };
 
 /// The machine's clocks. `offset_ns` is what a former run stored (system clock + offset = broker
