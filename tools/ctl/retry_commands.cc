@@ -92,9 +92,8 @@ void show_retry(Session& session, const std::string& vhost, const ScheduleOption
     const std::string gap = dead_letter_gap(retry);
     if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
   }
-  show_so_far(session.client().get(
-      path("queues", vhost, o.queue),
-      {{"columns", "retry_stats,messages_delayed,messages_planned,trash_messages"}}));
+  show_so_far(session.client().get(path("queues", vhost, o.queue),
+                                   {{"columns", "retry_stats,messages_waiting,trash_messages"}}));
   say_warnings(session, retry);
 }
 
