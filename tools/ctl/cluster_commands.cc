@@ -185,8 +185,7 @@ void hand_over_lead(const Session& session, std::string node) {
   }
   if (before.value("role", "") == "leader" && before.value("leader", "") == node) {
     // The leader has to hear of the choice, or it would still give way to a preferred node.
-    if (before.contains("preference"))
-      (void)calls.call("POST", path("cluster/hand-over"), Json{{"node", node}});
+    (void)calls.call("POST", path("cluster/hand-over"), Json{{"node", node}});
     return print_cluster_outcome(session, "Node " + node + " already leads.", before);
   }
   (void)calls.post_change_of_leader(path("cluster/hand-over"),

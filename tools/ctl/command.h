@@ -141,8 +141,8 @@ CLI::Validator duration_in(uint64_t unit_ms);
 CLI::Validator duration_in(uint64_t unit_ms, uint64_t min, uint64_t max);
 /// Accepts only a duration with a unit, for options where a plain number would be ambiguous.
 CLI::Validator with_unit(const tarry::DurationRule& rule = {});
-/// Accepts an instant. It converts a date to ms since 1970, which older brokers read too, and
-/// leaves a duration to the broker's clock. Pass it to Option::transform.
+/// Accepts an instant. It converts a date to ms since 1970, and leaves a duration to the broker's
+/// clock. Pass it to Option::transform.
 CLI::Validator instant();
 /// Converts a rate such as 100/m to a number per second. Pass it to Option::transform.
 CLI::Validator per_second();

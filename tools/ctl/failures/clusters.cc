@@ -60,11 +60,7 @@ void Clusters::Place::identify(Client& client, const VhostFilter& vhosts) {
   if (id.empty() || lacks_access) lacks_access = !may_read_a_vhost(client);
   name = text_at(client.get("/api/cluster-name"), "name");
   id = client.last_header("X-Tarry-Cluster-Id");
-  if (id.empty()) {  // The broker is an older one.
-    for (const Json& member : at_path(client.try_get("/api/cluster"), "members"))
-      id += name + " " + text_at(member, "name") + " " + text_at(member, "address") + " ";
-  }
-  if (id.empty()) id = session.target.address();
+  if (id.empty()) id = session.target.address();  // It is another product.
   chosen = !vhosts.name || has_vhost(client, *vhosts.name);
 }
 

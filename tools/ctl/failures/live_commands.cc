@@ -58,8 +58,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
     for (const char* key : {"dead", "dropped"})
       row[key] = number_at(row, key) + number_at(cause, key);
   }
-  std::string columns =
-      "vhost,name,type,messages_waiting,messages_delayed,message_stats.snooze_details";
+  std::string columns = "vhost,name,type,messages_waiting,message_stats.snooze_details";
   for (const auto& figure : kTopFigures) columns += std::string(",") + figure.second;
   const auto add_figures = [](Json& row, const Json& queue) {
     for (const auto& [column, field] : kTopFigures) {

@@ -31,7 +31,7 @@ struct Prediction {
   std::string lost_limits;
   Json skipped;  // the import's report
 };
-/// Asks this broker for a dry run of the import of `copy`, as if the policies of a move were gone.
+/// Asks this broker for a dry run of the import of `copy`.
 Prediction predict(const BothSides& queues, const Json& copy, Client& here);
 
 }  // namespace ctl
