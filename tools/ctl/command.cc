@@ -6,7 +6,6 @@
 #include <iterator>
 #include <sstream>
 
-#include "ctl/display_text.h"
 #include "ctl/spelling.h"
 #include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
@@ -320,15 +319,6 @@ std::string try_look(const std::function<void()>& look) {
     if (failure.code != kExitUnreachable && failure.code != kExitRefused) throw;
     return failure.line;
   }
-}
-
-std::string literal_pattern(const std::string& name) {
-  std::string pattern;
-  for (const char c : name) {
-    if (std::string_view("\\^$.|?*+()[]{}").find(c) != std::string_view::npos) pattern += '\\';
-    pattern += c;
-  }
-  return pattern;
 }
 
 Json json_or_text(const std::string& text) {

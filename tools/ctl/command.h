@@ -158,8 +158,6 @@ std::string try_look(const std::function<void()>& look);
 /// Returns the state of a job from `path`. It rides out a restart or a failover for as long as
 /// --timeout allows, so the caller has to check that the answer is still about its own job.
 Json look_at_job(Session& session, const std::string& job, const std::string& path);
-/// Returns a regular expression that matches this text, without anchors.
-std::string literal_pattern(const std::string& name);
 /// Reads "3", "true", "{...}" and the like as JSON; what is none is text. For values of policies
 /// and parameters.
 Json json_or_text(const std::string& text);
@@ -203,6 +201,9 @@ void add_process_commands(CLI::App& app, Session& session);
 void add_cluster_commands(CLI::App& app, Session& session);
 void add_completion_command(CLI::App& app);
 void add_help_command(CLI::App& app);
+/// Returns the tasks that people search for with these words, each with the recommended command and
+/// its page of the manual, or "" if there is none. Empty words select all tasks.
+std::string describe_tasks(std::string_view words);
 /// What --help prints. It fits a screen of 80 by 24.
 extern const char* const kFirstHelp;
 

@@ -10,7 +10,7 @@
 #include <iostream>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
+#include "ctl/terminal.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/text.h"

@@ -2,8 +2,8 @@
 #include <iostream>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
 #include "ctl/retry_settings.h"
+#include "ctl/terminal.h"
 
 namespace ctl {
 namespace {

@@ -5,9 +5,8 @@
 #include <cstdlib>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
-#include "ctl/help/tasks.h"
 #include "ctl/spelling.h"
+#include "ctl/terminal.h"
 #include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/shell_word.h"
 #include "tarrymq/runtime/text.h"
@@ -255,6 +254,21 @@ std::string misspelling(const CLI::App& app) {
   return "";
 }
 
+/// Lets the broker's refusal of a field, such as "'rate' must be", name the option among `words`
+/// that has set it.
+void name_option_in(std::string& refusal, const std::vector<std::string>& words) {
+  for (const std::string& word : words) {
+    if (!word.starts_with("--")) continue;
+    const std::string option = word.substr(0, word.find('=')), name = option.substr(2);
+    std::string field = option == "--for" ? "duration" : option == "--from" ? "offset" : name;
+    std::ranges::replace(field, '-', '_');
+    for (const std::string& key : {name, field}) {
+      if (const size_t at = refusal.find("'" + key + "' must"); at != std::string::npos)
+        refusal.replace(at, key.size() + 2, option);
+    }
+  }
+}
+
 int report_failure(const ctl::Failure& failure) {
   std::fflush(stdout);
   std::fprintf(stderr, "tarrymqctl: %s\n", ctl::printable(failure.line).c_str());
@@ -323,7 +337,7 @@ int main(int argc, char** argv) {
                                            app, without_passwords(error.what(), words), words))));
     return asked ? ctl::kExitWell : ctl::kExitUsage;
   } catch (ctl::Failure& failure) {
-    ctl::name_option_in(failure.line, words);
+    name_option_in(failure.line, words);
     if (failure.line.ends_with("no vhost '/'") && app.count("--vhost") == 0)
       failure.line += "; choose one of list_vhosts with --vhost";
     return report_failure(failure);

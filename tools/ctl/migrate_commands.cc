@@ -7,8 +7,8 @@
 #include <optional>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
 #include "ctl/retry_settings.h"
+#include "ctl/terminal.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/links/blocking_client.h"
 #include "tarrymq/runtime/text.h"

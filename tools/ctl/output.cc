@@ -7,7 +7,6 @@
 #include <cstdio>
 #include <ctime>
 
-#include "ctl/display_text.h"
 #include "ctl/terminal.h"
 #include "tarrymq/runtime/duration.h"
 

@@ -3,7 +3,7 @@
 #include <set>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
+#include "ctl/terminal.h"
 
 namespace ctl {
 namespace {

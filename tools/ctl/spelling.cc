@@ -46,17 +46,4 @@ std::string nearest_name(const std::string& typed, const std::vector<std::string
   return nearest;
 }
 
-void name_option_in(std::string& refusal, const std::vector<std::string>& words) {
-  for (const std::string& word : words) {
-    if (!word.starts_with("--")) continue;
-    const std::string option = word.substr(0, word.find('=')), name = option.substr(2);
-    std::string field = option == "--for" ? "duration" : option == "--from" ? "offset" : name;
-    std::ranges::replace(field, '-', '_');
-    for (const std::string& key : {name, field}) {
-      if (const size_t at = refusal.find("'" + key + "' must"); at != std::string::npos)
-        refusal.replace(at, key.size() + 2, option);
-    }
-  }
-}
-
 }  // namespace ctl

@@ -9,8 +9,4 @@ namespace ctl {
 /// close.
 std::string nearest_name(const std::string& typed, const std::vector<std::string>& known);
 
-/// Lets the broker's refusal of a field, such as "'rate' must be", name the option among `words`
-/// that has set it.
-void name_option_in(std::string& refusal, const std::vector<std::string>& words);
-
 }  // namespace ctl

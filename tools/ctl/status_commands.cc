@@ -7,8 +7,8 @@
 #include <thread>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
 #include "ctl/failures/selection.h"
+#include "ctl/terminal.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {

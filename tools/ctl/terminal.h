@@ -2,9 +2,22 @@
 
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
+#include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/shell_word.h"
+
 namespace ctl {
+
+using tarry::printable;
+using tarry::printable_json;
+
+/// Returns the number of terminal columns that printable text takes.
+size_t display_width(std::string_view text);
+/// Shortens printable text to at most `columns` columns. It cuts between characters and marks the
+/// cut with an ellipsis. A text with a command stays whole, and the terminal continues its line.
+std::string cut_to_width(std::string_view text, size_t columns);
 
 /// Returns whether standard input is a terminal, so that somebody can answer a question.
 bool input_is_terminal();

@@ -11,9 +11,10 @@
 #include <thread>
 #include <vector>
 
-#include "perf/consumer.h"
 #include "perf/delivery_reader.h"
 #include "perf/histogram.h"
+#include "perf/ledger.h"
+#include "perf/publisher.h"
 #include "perf/report.h"
 
 namespace tarry::perf {

@@ -5,6 +5,7 @@
 #include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
+#include <openssl/ssl.h>
 #include <sys/socket.h>
 #include <unistd.h>
 
@@ -44,6 +45,20 @@ int connect_to(const std::string& host, uint16_t port) {
   timeval patience{30, 0};
   ::setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &patience, sizeof patience);
   return fd;
+}
+
+/// Shakes hands on a socket that still blocks. `name` is the broker's, for its choice of a
+/// certificate. The certificate is not checked: this loads a broker, it does not trust it.
+std::unique_ptr<TlsStream> connect_tls(int fd, const std::string& name) {
+  static SSL_CTX* const context = SSL_CTX_new(TLS_client_method());
+  auto tls = TlsStream::begin(TlsHandle(SSL_new(context)), fd);
+  if (!tls) die("cannot initialize TLS");
+  SSL_set_options(tls->session(), SSL_OP_IGNORE_UNEXPECTED_EOF);
+  SSL_set_tlsext_host_name(tls->session(), name.c_str());
+  SSL_set_connect_state(tls->session());
+  if (tls->shake_hands() == TlsStream::Step::done) return tls;
+  const std::string& why = tls->failure().text;
+  die("TLS handshake: " + (why.empty() ? "the broker closed the socket" : why));
 }
 
 std::string fed_name(const Options& options, uint32_t index) {

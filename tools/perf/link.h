@@ -8,8 +8,8 @@
 #include <vector>
 
 #include "perf/options.h"
-#include "perf/tls.h"
 #include "perf/wire.h"
+#include "tarrymq/io/tls_stream.h"
 
 namespace tarry::perf {
 

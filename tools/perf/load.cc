@@ -17,6 +17,121 @@ namespace tarry::perf {
 namespace {
 
 constexpr int kIdleWaitMs = 20;
+constexpr int kReceivesPerPump = 8;
+
+/// One connection that consumes and checks. The consumer thread's own.
+class Consumer {
+ public:
+  /// `publishers`: how many there are or were.
+  Consumer(const Options& options, uint32_t index, uint32_t publishers, Counters& counters,
+           Findings& findings)
+      : link_(options),
+        counters_(counters),
+        findings_(findings),
+        ledger_(findings.ledgers[index % findings.ledgers.size()]),
+        size_bytes_(options.size_bytes),
+        stored_(options.reads_stream() && options.scenario == "backlog" ? options.count : 0),
+        keys_(options.reads_stream() ? 1 : std::max(options.keys, 1u)),
+        keys_in_turn_(options.keys_in_turn),
+        last_(size_t{publishers} * keys_, -1) {
+    ack_batch_ = options.fitting_ack_batch();
+    start_consuming(link_, options, index % options.queues, ack_batch_ == 0);
+    link_.make_asynchronous();
+  }
+
+  int fd() const { return link_.fd(); }
+  /// Reads what is there and acknowledges. True if anything came.
+  bool pump() {
+    uint64_t before = received_;
+    bool moved = false;
+    for (int i = 0; i < kReceivesPerPump && link_.receive() > 0; ++i) {
+      moved = true;
+      each_frame(link_,
+                 [this](uint8_t type, std::string_view payload) { on_frame(type, payload); });
+      if (link_.drained()) break;
+    }
+    (void)link_.flush();  // what does not fit leaves at the next round: the socket's edge wakes us
+    if (received_ != before) {
+      counters_.received.fetch_add(received_ - before, std::memory_order_relaxed);
+      findings_.last_ns = now_ns();
+      if (findings_.first_ns == 0) findings_.first_ns = findings_.last_ns;
+    }
+    return moved;
+  }
+
+  /// True if the last pump() left nothing in the socket.
+  bool drained() const { return link_.drained(); }
+  bool batch_begun() const { return unacked_ > 0; }
+  /// Acknowledges what is left of a batch.
+  void finish_batch() {
+    if (unacked_ == 0) return;
+    acknowledge();
+    (void)link_.flush();
+  }
+
+ private:
+  void on_frame(uint8_t type, std::string_view payload) {
+    if (stored_ > 0 && received_ == stored_) return;
+    if (type == kMethodFrame) {
+      uint32_t key = load32(payload.data());
+      if (key != kBasicDeliver) return Link::check_close(key, payload.substr(4));
+      size_t tag_at = 5 + static_cast<uint8_t>(payload[4]);
+      delivery_tag_ = load64(payload.data() + tag_at);
+      redelivered_ = payload[tag_at + 8] != 0;
+    } else if (type == kHeaderFrame) {
+      body_bytes_ = load64(payload.data() + 4);
+      if (body_bytes_ != size_bytes_)
+        die("received a body whose size differs from the size that was sent");
+      body_left_ = body_bytes_;
+      if (body_left_ == 0) on_message();
+    } else if (type == kBodyFrame) {
+      if (body_left_ == body_bytes_ && payload.size() >= 8) note(load64(payload.data()));
+      body_left_ -= payload.size();
+      if (body_left_ == 0) on_message();
+    }
+  }
+
+  void note(uint64_t number) {
+    if (!ledger_.note(number)) ++findings_.doubled;
+    if (redelivered_) {
+      ++findings_.redelivered;
+      return;
+    }
+    auto sequence = static_cast<int64_t>(MessageNumber::sequence(number));
+    size_t stream = size_t{MessageNumber::publisher(number)} * keys_;
+    if (keys_ > 1) stream += MessageNumber::key(number, keys_, keys_in_turn_);
+    if (stream >= last_.size()) return;  // counted by the ledger
+    if (sequence <= last_[stream]) ++findings_.out_of_order;
+    if (stored_ > 0 && last_[stream] >= 0 && sequence > last_[stream])
+      findings_.skipped += static_cast<uint64_t>(sequence - last_[stream] - 1);
+    last_[stream] = sequence;
+  }
+
+  void on_message() {
+    ++received_;
+    whole_tag_ = delivery_tag_;
+    if (ack_batch_ > 0 && ++unacked_ >= ack_batch_) acknowledge();
+  }
+
+  void acknowledge() {
+    link_.settle(kBasicAck, whole_tag_, unacked_ > 1 ? 1 : 0);  // multiple
+    unacked_ = 0;
+  }
+
+  Link link_;
+  Counters& counters_;
+  Findings& findings_;
+  Ledger& ledger_;
+  const uint64_t size_bytes_;
+  const uint64_t stored_;  // how many messages to read of a stream without publishers, or 0
+  uint32_t ack_batch_ = 0, unacked_ = 0;
+  uint64_t delivery_tag_ = 0, whole_tag_ = 0;  // of the last delivery that began, that came whole
+  uint64_t body_bytes_ = 0, body_left_ = 0, received_ = 0;
+  bool redelivered_ = false;
+  const uint32_t keys_;
+  const bool keys_in_turn_;
+  std::vector<int64_t> last_;  // the latest sequence of each publisher and key
+};
 
 /// Tells which sockets have something to read, so that no call is spent on the others. It also ends
 /// a wait when a full socket has room again. Sockets are numbered in the order of add().
@@ -170,6 +285,34 @@ void Load::run(uint64_t messages_already) {
   printer = {};
   after = process_stats(options.broker_pid);
   if (options.broker_pid == 0) after = before;
+}
+
+/// Scenarios `throughput`, `fanout` and `topic`: publishers and consumers at full speed (or at
+/// --rate).
+int run_throughput(const Options& options) {
+  if (!options.keep_queues) declare_queues(options, {});
+  Load load(options, options.publishers, options.consumers);
+  load.run(options.publishers == 0 ? options.count : 0);
+  uint64_t sent = load.counters.sent, received = load.counters.received;
+  Report report(options);
+  report.number("sent", sent)
+      .number("confirmed", load.counters.confirmed)
+      .number("refused", load.counters.refused)
+      .number("received", received)
+      .number("lost", load.lost())
+      .number("doubled", load.findings.doubled)
+      .number("out_of_order", load.findings.out_of_order)
+      .number("redelivered", load.findings.redelivered)
+      .rate("sent_per_s", sent, load.publish_seconds())
+      .rate("received_per_s", received, load.receive_seconds())
+      .real("seconds", std::max(load.publish_seconds(), load.receive_seconds()), 3);
+  if (options.confirm_window > 0) {
+    report.rate("confirmed_per_s", load.counters.confirmed, load.confirm_seconds())
+        .quantiles("confirm_", load.counters.confirm_times);
+  }
+  report.costs(load.before, load.after, std::max(sent, received)).print();
+  if (!options.keep_queues) delete_queues(options);
+  return load.well() ? 0 : 1;
 }
 
 }  // namespace tarry::perf

@@ -1,13 +1,25 @@
 #pragma once
 
 #include <algorithm>
+#include <vector>
 
-#include "perf/consumer.h"
+#include "perf/ledger.h"
 #include "perf/options.h"
 #include "perf/process_stats.h"
 #include "perf/publisher.h"
 
 namespace tarry::perf {
+
+/// What the consumers found, all on their one thread.
+struct Findings {
+  /// A ledger for each reader of a stream, or for each queue of a fan-out, else one for all.
+  Findings(uint32_t ledger_count, uint32_t publishers)
+      : ledgers(ledger_count, Ledger(publishers)) {}
+  std::vector<Ledger> ledgers;
+  uint64_t doubled = 0, out_of_order = 0, redelivered = 0;
+  uint64_t skipped = 0;  // by readers of stored messages, which may stop before the end
+  int64_t first_ns = 0, last_ns = 0;
+};
 
 /// One run of publishers and consumers, each side on a thread of its own, with a line a second.
 struct Load {

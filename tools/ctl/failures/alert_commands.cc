@@ -3,8 +3,8 @@
 #include <iostream>
 
 #include "ctl/command.h"
-#include "ctl/display_text.h"
 #include "ctl/failures/selection.h"
+#include "ctl/terminal.h"
 #include "tarrymq/runtime/duration.h"
 
 namespace ctl {

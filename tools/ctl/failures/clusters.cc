@@ -6,7 +6,7 @@
 #include <list>
 #include <set>
 
-#include "ctl/display_text.h"
+#include "ctl/terminal.h"
 #include "tarrymq/runtime/shell_word.h"
 
 namespace ctl {

@@ -6,7 +6,6 @@
 #include <map>
 #include <thread>
 
-#include "ctl/display_text.h"
 #include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"

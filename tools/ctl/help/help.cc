@@ -3,7 +3,6 @@
 #include <iostream>
 
 #include "ctl/command.h"
-#include "ctl/help/tasks.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {

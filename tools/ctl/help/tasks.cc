@@ -1,8 +1,7 @@
 // What people want to do, in the words that they search for.
-#include "ctl/help/tasks.h"
-
 #include <cctype>
 
+#include "ctl/command.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {

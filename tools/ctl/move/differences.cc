@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "ctl/display_text.h"
+#include "ctl/terminal.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {

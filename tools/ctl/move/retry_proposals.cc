@@ -20,6 +20,16 @@ bool is_named_for_waiting(const std::string& name, const std::string& other) {
   });
 }
 
+/// Returns a regular expression that matches this text, without anchors.
+std::string literal_pattern(const std::string& name) {
+  std::string pattern;
+  for (const char c : name) {
+    if (std::string_view("\\^$.|?*+()[]{}").find(c) != std::string_view::npos) pattern += '\\';
+    pattern += c;
+  }
+  return pattern;
+}
+
 uint64_t ttl_or_never(const Json& queue) {
   const Json ttl_ms = setting_of(queue, "message-ttl");
   return ttl_ms.is_number() ? ttl_ms.get<uint64_t>() : UINT64_MAX;
