@@ -40,9 +40,7 @@ constexpr const char* kOlderEntries = "There are older entries; raise --count to
 
 /// Returns a line such as "02:58:10 to 03:41:05, payments: ...", for an entry of the day `date`.
 std::string timeline_line(const Json& entry, const std::string& date) {
-  const auto text = [&entry](const char* key) {
-    return entry.contains(key) && entry[key].is_string() ? entry[key].get<std::string>() : "";
-  };
+  const auto text = [&entry](const char* key) { return text_at(entry, key); };
   const auto clock = [&](const char* key) {
     const std::string time = tarry::instant_text(entry.at(key));
     return (time.starts_with(date) ? "" : time.substr(0, 10) + " ") + time.substr(11, 8);

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
 
 namespace ctl {
@@ -67,11 +68,9 @@ std::string advice(CURLcode failure, const Target& target) {
 /// What a path names that is not there, in words.
 std::string missing_thing(const std::string& path) {
   std::vector<std::string> parts;  // of the path behind /api/, decoded
-  for (size_t at = 0; at < path.size() && path[at] == '/';) {
-    const size_t end = std::min(path.find_first_of("/?", at + 1), path.size());
-    parts.push_back(tarry::percent_decode(path.substr(at + 1, end - at - 1), false).value_or(""));
-    at = end;
-  }
+  const std::string route = path.substr(1, path.find('?') - 1);
+  for (const std::string_view part : tarry::split(route, "/"))
+    parts.push_back(tarry::percent_decode(part, false).value_or(""));
   if (parts.size() < 3 || parts[0] != "api") return "not found: " + path;
   const std::string& kind = parts[1];
   for (const auto& [list, thing] :

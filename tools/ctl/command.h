@@ -115,6 +115,11 @@ CLI::App* add_request(CLI::App& app, Session& session, const char* group, const 
                       const char* help, const std::string& request,
                       const std::vector<RequestArgument>& arguments);
 
+/// Returns all commands directly under `app`, and not only the chosen one.
+inline std::vector<const CLI::App*> commands_of(const CLI::App& app) {
+  return app.get_subcommands({});
+}
+
 /// Adds an argument or an option that is required.
 CLI::Option* add_required(CLI::App& command, const char* name, std::string& value,
                           const char* help = "");

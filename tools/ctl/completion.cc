@@ -12,10 +12,6 @@ constexpr const char* kWithValue =
     "-H|-P|-u|-p|-f|--uri|--hostname|--port|--user|--password|--secret-file|--cacert|--vhost|--"
     "format|--timeout";
 
-std::vector<const CLI::App*> commands_of(const CLI::App& app) {
-  return app.get_subcommands([](const CLI::App*) { return true; });
-}
-
 /// Returns the command's name and its aliases, with the separator between them.
 std::string names_of(const CLI::App& command, const std::string& separator) {
   std::string out = command.get_name();
@@ -32,12 +28,9 @@ std::string options_of(const CLI::App& app) {
 }
 
 /// For a shell's single quotes; what ends them is left out.
-std::string quotable(const std::string& text) {
-  std::string out;
-  for (const char c : text) {
-    if (c != '\'' && c != '\\' && c != '\n') out.push_back(c);
-  }
-  return out;
+std::string quotable(std::string text) {
+  std::erase_if(text, [](char c) { return c == '\'' || c == '\\' || c == '\n'; });
+  return text;
 }
 
 /// Returns what may follow a command: its options, and its own commands with theirs.

@@ -138,14 +138,10 @@ std::string without_passwords(std::string text, const std::vector<std::string>& 
   return text;
 }
 
-std::vector<const CLI::App*> all_commands(const CLI::App& app) {
-  return app.get_subcommands([](const CLI::App*) { return true; });
-}
-
 bool takes_value(const CLI::App& app, const std::string& option_name) {
   const CLI::Option* option = app.get_option_no_throw(option_name);
   if (option != nullptr) return option->get_items_expected_max() > 0;
-  const auto commands = all_commands(app);
+  const auto commands = ctl::commands_of(app);
   return std::any_of(commands.begin(), commands.end(),
                      [&](const CLI::App* command) { return takes_value(*command, option_name); });
 }
@@ -174,7 +170,7 @@ const CLI::Option* find_option(const CLI::App& command, const std::string& word)
 void refuse_options_as_values(const CLI::App& app, const std::vector<std::string>& words) {
   const CLI::App* command = &app;
   for (size_t i = 0; i + 1 < words.size() && words[i] != "--"; ++i) {
-    for (const CLI::App* inner : all_commands(*command)) {
+    for (const CLI::App* inner : ctl::commands_of(*command)) {
       if (inner->check_name(words[i])) command = inner;
     }
     const CLI::Option* option = find_option(*command, words[i]);
@@ -210,7 +206,7 @@ std::vector<std::string> arguments_to_parse(const CLI::App& app,
 
 std::string unknown_command(const CLI::App& app, const std::string& word) {
   std::vector<std::string> names;
-  for (const CLI::App* command : all_commands(app)) {
+  for (const CLI::App* command : ctl::commands_of(app)) {
     names.push_back(command->get_name());
     names.insert(names.end(), command->get_aliases().begin(), command->get_aliases().end());
   }
@@ -242,7 +238,7 @@ std::string misspelling(const CLI::App& app) {
   for (const CLI::Option* option : options)
     names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
   const CLI::App& group = chosen.empty() ? app : *chosen.front();
-  const bool lacks_command = !all_commands(group).empty() && group.get_subcommands().empty();
+  const bool lacks_command = !ctl::commands_of(group).empty() && group.get_subcommands().empty();
   for (const std::string& word : app.remaining()) {
     if (lacks_command && !word.starts_with('-')) return unknown_command(group, word);
     if (!word.starts_with("--")) continue;

@@ -1,6 +1,7 @@
 // Moves what waits in another broker's (or this one's) wait queues into a queue with retries:
 // `tarrymqctl migrate_waiting`.
-#include <chrono>
+#include <absl/time/clock.h>
+
 #include <csignal>
 #include <iostream>
 #include <memory>
@@ -33,12 +34,6 @@ struct MigrateOptions {
   uint64_t limit = 0;
   bool dry_run = false;
 };
-
-int64_t wall_ms() {
-  return std::chrono::duration_cast<std::chrono::milliseconds>(
-             std::chrono::system_clock::now().time_since_epoch())
-      .count();
-}
 
 std::optional<int64_t> number_in(std::string_view text) {
   if (text.empty() || text.size() > 18 || text.find_first_not_of("0123456789") != text.npos)
@@ -153,7 +148,7 @@ tarry::LinkUri read_source_uri(const Session& session, const std::string& text) 
 /// seconds: rounded so that nothing comes early).
 int64_t left_of(int64_t ttl_ms, const std::string& wait_queue, const std::vector<Hop>& hops) {
   if (hops.empty() || hops.front().queue == wait_queue || hops.front().time_s == 0) return ttl_ms;
-  const int64_t waited_ms = wall_ms() - (hops.front().time_s * 1000 + 999);
+  const int64_t waited_ms = absl::ToUnixMillis(absl::Now()) - (hops.front().time_s * 1000 + 999);
   return std::clamp<int64_t>(ttl_ms - std::max<int64_t>(waited_ms, 0), 0, ttl_ms);
 }
 

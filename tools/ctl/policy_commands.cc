@@ -1,6 +1,7 @@
 // Policies, operator policies and parameters.
 #include "ctl/command.h"
 #include "tarrymq/broker/json_syntax.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -14,8 +15,7 @@ struct PolicyOptions {
 
 /// A value that begins like an object or a list is meant as JSON, so a mistake in it is an error.
 Json parameter_value(const std::string& text) {
-  const size_t first = text.find_first_not_of(" \t\r\n");
-  if (first != std::string::npos && (text[first] == '{' || text[first] == '[')) {
+  if (tarry::without_white_space(text).find_first_of("{[") == 0) {
     const std::string error = tarry::JsonSyntax(text).error();
     if (!error.empty()) throw Failure{kExitUsage, "the value is not valid JSON: " + error};
   }

@@ -2,7 +2,6 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <netdb.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <openssl/ssl.h>
@@ -16,6 +15,7 @@
 
 #include "perf/wire.h"
 
+#include "tarrymq/io/socket_address.h"
 #include "tarrymq/runtime/printable.h"
 
 namespace tarry::perf {
@@ -24,20 +24,15 @@ namespace {
 constexpr size_t kInputBytes = 512 * 1024;
 
 int connect_to(const std::string& host, uint16_t port) {
-  addrinfo hints{};
-  hints.ai_socktype = SOCK_STREAM;
-  addrinfo* found = nullptr;
-  if (::getaddrinfo(host.c_str(), std::to_string(port).c_str(), &hints, &found) != 0)
-    die("unknown host " + host);
+  const SocketAddresses found = resolve({host, port}, false);
+  if (!found) die("unknown host " + host);
   int fd = -1;
-  for (addrinfo* a = found; a && fd < 0; a = a->ai_next) {
-    fd = ::socket(a->ai_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
-    if (fd >= 0 && ::connect(fd, a->ai_addr, a->ai_addrlen) != 0) {
-      ::close(fd);
-      fd = -1;
-    }
+  for (const SocketAddress& address : *found) {
+    fd = ::socket(address.storage.ss_family, SOCK_STREAM | SOCK_CLOEXEC, 0);
+    if (fd < 0) continue;
+    if (::connect(fd, address.get(), address.size) == 0) break;
+    ::close(std::exchange(fd, -1));
   }
-  ::freeaddrinfo(found);
   if (fd < 0)
     die("cannot connect to " + host + ":" + std::to_string(port) + ": " + std::strerror(errno));
   int one = 1;

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <fmt/core.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -37,9 +38,7 @@ class Report {
   }
   Report& number(std::string_view key, uint64_t value) { return raw(key, std::to_string(value)); }
   Report& real(std::string_view key, double value, int digits) {
-    char text[64];
-    std::snprintf(text, sizeof text, "%.*f", digits, value);
-    return raw(key, text);
+    return raw(key, fmt::format("{:.{}f}", value, digits));
   }
   /// `n` in `seconds`, as a whole number a second.
   Report& rate(std::string_view key, uint64_t n, double seconds) {

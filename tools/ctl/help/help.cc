@@ -48,8 +48,7 @@ const CLI::App* inner_command(const CLI::App& app, const std::vector<std::string
 
 bool mentions(const CLI::App& command, const std::string& stem, bool with_options) {
   std::string text = command.get_group();
-  std::vector<const CLI::App*> parts =
-      command.get_subcommands([](const CLI::App*) { return true; });
+  std::vector<const CLI::App*> parts = commands_of(command);
   parts.push_back(&command);
   for (const CLI::App* part : parts) {
     text += part->get_display_name(true) + part->get_description();

@@ -91,8 +91,7 @@ std::string losses(const Json& before, const Json& after) {
   }
   if (at_path(before, kStoresEveryMessage) == true && at_path(after, "type") == "classic" &&
       at_path(after, "keeps_jobs") != true) {
-    all += (all.empty() ? "" : ", ");
-    all += "a restart would lose its messages without delivery_mode 2";
+    tarry::add_listed(all, "a restart would lose its messages without delivery_mode 2");
   }
   for (const char* key : {"message-ttl", "expires", "max-length"}) add_if_lower(key);
   const auto [exchange, key] = dead_letter_route(before);
