@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "perf/delivery_reader.h"
-#include "perf/filler.h"
+#include "perf/publisher.h"
 #include "perf/report.h"
 
 namespace tarry::perf {

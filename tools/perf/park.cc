@@ -8,8 +8,8 @@
 #include <cstdio>
 
 #include "perf/delivery_reader.h"
-#include "perf/filler.h"
 #include "perf/process_stats.h"
+#include "perf/publisher.h"
 #include "perf/report.h"
 
 namespace tarry::perf {

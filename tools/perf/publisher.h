@@ -6,9 +6,11 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <thread>
 
 #include "perf/delays.h"
 #include "perf/histogram.h"
+#include "perf/ledger.h"
 #include "perf/link.h"
 
 namespace tarry::perf {
@@ -82,5 +84,24 @@ class Publisher {
 using Publishers = std::vector<std::unique_ptr<Publisher>>;
 /// Makes `number` publishers that share options.count, unless only the time ends the run.
 Publishers make_publishers(const Options& options, uint32_t number, Counters& counters);
+
+/// Publishes options.count messages from options.publishers connections on a thread of its own.
+class Filler {
+ public:
+  explicit Filler(const Options& options);
+  ~Filler();
+  /// Waits until everything is sent and, with a confirm window, confirmed; false when that takes
+  /// longer than `seconds`.
+  bool wait(double seconds) const;
+  /// The same, but it waits for as long as there is progress, and otherwise ends the program.
+  void finish(double patience_seconds) const;
+  Counters counters;
+
+ private:
+  void run();
+  Publishers publishers_;
+  std::atomic<bool> done_{false}, stop_{false};
+  std::thread thread_;
+};
 
 }  // namespace tarry::perf

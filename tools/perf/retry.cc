@@ -13,11 +13,11 @@
 
 #include "perf/delays.h"
 #include "perf/delivery_reader.h"
-#include "perf/filler.h"
 #include "perf/histogram.h"
 #include "perf/ledger.h"
 #include "perf/link.h"
 #include "perf/process_stats.h"
+#include "perf/publisher.h"
 #include "perf/report.h"
 #include "perf/wire.h"
 

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "ctl/move/leases.h"
-
 namespace ctl {
 namespace {
 

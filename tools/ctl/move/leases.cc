@@ -4,14 +4,6 @@
 
 namespace ctl {
 
-bool deletes_itself(const Json& queue) {
-  return at_path(queue, "auto_delete") == true || setting_of(queue, "expires").is_number();
-}
-
-bool is_private(const Json& queue) {
-  return at_path(queue, "exclusive") == true || text_at(queue, "name").starts_with("amq.gen-");
-}
-
 void Leases::renew_here(const Survey& there, const Queues& here) {
   const MoveClock::time_point now = MoveClock::now();
   std::erase_if(renewed_at_, [&](const auto& one) { return !here.contains(one.first); });

@@ -25,8 +25,4 @@ class Leases {
   std::map<QueuePlace, MoveClock::time_point> seen_at_;  // of such queues of the old broker
 };
 
-bool deletes_itself(const Json& queue);
-/// Returns whether the queue is its client's own, whose name no other client would declare.
-bool is_private(const Json& queue);
-
 }  // namespace ctl

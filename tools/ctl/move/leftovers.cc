@@ -3,7 +3,6 @@
 #include <algorithm>
 
 #include "ctl/move/definitions.h"
-#include "ctl/move/leases.h"
 
 namespace ctl {
 namespace {

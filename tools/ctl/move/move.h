@@ -62,6 +62,15 @@ inline Json setting_of(const Json& queue, const std::string& key) {
   return argument.is_null() ? policy : argument;
 }
 
+inline bool deletes_itself(const Json& queue) {
+  return at_path(queue, "auto_delete") == true || setting_of(queue, "expires").is_number();
+}
+
+/// Returns whether the queue is its client's own, whose name no other client would declare.
+inline bool is_private(const Json& queue) {
+  return at_path(queue, "exclusive") == true || text_at(queue, "name").starts_with("amq.gen-");
+}
+
 /// Returns words such as "queue 'orders' in vhost '/'".
 inline std::string queue_label(const QueuePlace& place) {
   return "queue '" + place.second + "' in vhost '" + place.first + "'";

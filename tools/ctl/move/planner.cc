@@ -3,8 +3,6 @@
 #include <algorithm>
 #include <charconv>
 
-#include "ctl/move/leases.h"
-
 namespace ctl {
 namespace {
 
