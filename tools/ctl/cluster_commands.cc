@@ -1,4 +1,6 @@
 // The commands for a cluster. They keep asking while its leader changes.
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 #include <chrono>
 #include <cstdlib>
@@ -258,11 +260,9 @@ class ClusterCalls {
 
   /// The broker's hints lack the address, so a pasted one could reach another cluster.
   Answer with_address(Answer answer) const {
-    constexpr std::string_view kHint = "tarrymqctl cluster ";
     const std::string quoted = json_line(program_ + " cluster "),
                       hint = quoted.substr(1, quoted.size() - 2);
-    for (size_t at = 0; (at = answer.body.find(kHint, at)) != std::string::npos; at += hint.size())
-      answer.body.replace(at, kHint.size(), hint);
+    absl::StrReplaceAll({{"tarrymqctl cluster ", hint}}, &answer.body);
     return answer;
   }
 

@@ -55,8 +55,7 @@ std::string retry_state(const Json& retry) {
 std::string dead_letter_gap(const Json& retry) {
   if (retry.at("dead_letter_exchange").is_null()) return "it has no dead-letter exchange";
   if (at_path(retry, "holds_dead_letters") == true) return "";
-  const Json problem = at_path(retry, "dead_letter_problem");
-  return problem.is_string() ? cell(problem) : "";
+  return cell(text_at(retry, "dead_letter_problem"));
 }
 
 void say_warnings(const Session& session, const Json& retry) {

@@ -9,6 +9,7 @@
 #include "ctl/command.h"
 #include "ctl/failures/selection.h"
 #include "ctl/terminal.h"
+#include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {
@@ -44,10 +45,9 @@ void status(Session& session) {
   }
   line("Up for", tarry::rough_duration_text(number_at(overview, "uptime")));
   for (const Json& listener : overview.value("listeners", Json::array())) {
-    std::string address = listener.value("ip_address", "");
-    if (address.find(':') != std::string::npos) address = "[" + address + "]";
-    line("Listener", listener.value("protocol", "") + " " + address + ":" +
-                         std::to_string(listener.value("port", 0)));
+    line("Listener",
+         listener.value("protocol", "") + " " +
+             tarry::host_and_port(listener.value("ip_address", ""), number_at(listener, "port")));
   }
   for (const char* what : {"connections", "channels", "queues", "exchanges", "consumers"}) {
     line(std::string(1, static_cast<char>(what[0] - 32)) + (what + 1),

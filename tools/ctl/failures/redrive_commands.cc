@@ -19,10 +19,6 @@ struct RedriveOptions {
   bool keep_budget = false, dry_run = false, wait = false;
 };
 
-bool is_over(const std::string& state) {
-  return state != "running" && state != "starting" && state != "pending";
-}
-
 /// Counting the matches of a filter reads the whole queue, so it is done only for a question.
 std::string redrive_plan(Session& session, const std::string& vhost, const RedriveOptions& o,
                          const std::string& at, Json body, uint64_t ready) {
@@ -159,7 +155,7 @@ Json wait_for_redrive(Session& session, const Json& id, uint64_t expected) {
     bar.show(moved + number_at(now, "skipped"),
              std::max(now.contains("from") ? number_at(now, "matched") : expected, moved),
              std::to_string(moved) + " moved");
-    if (is_over(text_at(now, "state"))) return now;
+    if (text_at(now, "state") != "running") return now;
     std::this_thread::sleep_for(std::chrono::milliseconds(200));
   }
 }
