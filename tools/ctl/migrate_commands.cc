@@ -1,7 +1,5 @@
 // Moves what waits in another broker's (or this one's) wait queues into a queue with retries:
 // `tarrymqctl migrate_waiting`.
-#include <absl/time/clock.h>
-
 #include <csignal>
 #include <iostream>
 #include <memory>
@@ -12,6 +10,7 @@
 #include "ctl/terminal.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/links/blocking_client.h"
+#include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/text.h"
 
 namespace ctl {
@@ -148,7 +147,8 @@ tarry::LinkUri read_source_uri(const Session& session, const std::string& text) 
 /// seconds: rounded so that nothing comes early).
 int64_t left_of(int64_t ttl_ms, const std::string& wait_queue, const std::vector<Hop>& hops) {
   if (hops.empty() || hops.front().queue == wait_queue || hops.front().time_s == 0) return ttl_ms;
-  const int64_t waited_ms = absl::ToUnixMillis(absl::Now()) - (hops.front().time_s * 1000 + 999);
+  const auto wall_ms = static_cast<int64_t>(tarry::SystemClock().system_now().floor_ms());
+  const int64_t waited_ms = wall_ms - (hops.front().time_s * 1000 + 999);
   return std::clamp<int64_t>(ttl_ms - std::max<int64_t>(waited_ms, 0), 0, ttl_ms);
 }
 

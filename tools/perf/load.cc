@@ -54,7 +54,6 @@ class Consumer {
     if (received_ != before) {
       counters_.received.fetch_add(received_ - before, std::memory_order_relaxed);
       findings_.last_ns = now_ns();
-      if (findings_.first_ns == 0) findings_.first_ns = findings_.last_ns;
     }
     return moved;
   }

@@ -18,7 +18,7 @@ struct Findings {
   std::vector<Ledger> ledgers;
   uint64_t doubled = 0, out_of_order = 0, redelivered = 0;
   uint64_t skipped = 0;  // by readers of stored messages, which may stop before the end
-  int64_t first_ns = 0, last_ns = 0;
+  int64_t last_ns = 0;
 };
 
 /// One run of publishers and consumers, each side on a thread of its own, with a line a second.

@@ -37,10 +37,6 @@ std::string other_routing(const Json& there, const Json& here) {
   return "it lacks its alternate exchange '" + alternate + "' here";
 }
 
-std::string label_of(const std::string& kind, const QueuePlace& place) {
-  return kind + " '" + place.second + "' in vhost '" + place.first + "'";
-}
-
 /// Returns the queues that a move declares. The others belong to their clients or to the broker.
 std::set<QueuePlace> lasting_queues(const Inventory& all) {
   std::set<QueuePlace> lasting;

@@ -72,9 +72,10 @@ inline bool is_private(const Json& queue) {
 }
 
 /// Returns words such as "queue 'orders' in vhost '/'".
-inline std::string queue_label(const QueuePlace& place) {
-  return "queue '" + place.second + "' in vhost '" + place.first + "'";
+inline std::string label_of(const std::string& kind, const QueuePlace& place) {
+  return kind + " '" + place.second + "' in vhost '" + place.first + "'";
 }
+inline std::string queue_label(const QueuePlace& place) { return label_of("queue", place); }
 
 // RabbitMQ's statistics are up to 5 s old, and it caches them for as long again.
 constexpr int kSettleMs = 30'000;
