@@ -5,7 +5,7 @@ namespace ctl {
 namespace {
 
 struct ConnectionOptions {
-  std::string name, user, vhost;
+  std::string name, user;
   std::string reason = "closed by tarrymqctl";
 };
 
@@ -24,13 +24,8 @@ std::vector<std::string> selected_connections(Session& session, const VhostFilte
   return names;
 }
 
-void close_all_connections(Session& session, const VhostFilter& given, const ConnectionOptions& o) {
-  VhostFilter vhosts = given;
-  if (!o.vhost.empty()) {
-    if (!vhosts.admits(o.vhost))
-      throw Failure{kExitUsage, "--vhost and --in-vhost name different vhosts"};
-    vhosts.name = o.vhost;
-  }
+void close_all_connections(Session& session, const VhostFilter& vhosts,
+                           const ConnectionOptions& o) {
   const std::vector<std::string> names = selected_connections(session, vhosts, o);
   session.confirm([&] {
     if (names.empty()) return std::string();
@@ -86,8 +81,6 @@ void add_connection_commands(CLI::App& app, Session& session) {
                                close_all_connections);
   add_defaulted(*all, "reason", o->reason, "Reason that is sent to the clients");
   all->add_option("--of-user", o->user, "Close only the connections of this user")
-      ->check(not_empty());
-  all->add_option("--in-vhost", o->vhost, "Close only the connections to this vhost")
       ->check(not_empty());
 }
 

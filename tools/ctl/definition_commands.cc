@@ -21,14 +21,8 @@ namespace {
 
 struct DefinitionOptions {
   std::string file;
-  bool one_vhost = false, strict = false, dry_run = false;
+  bool strict = false, dry_run = false;
 };
-
-/// Returns the vhost that --vhost names, or "/" if only --one-vhost is given.
-std::optional<std::string> only_vhost(const VhostFilter& vhosts, const DefinitionOptions& options) {
-  if (options.one_vhost) return vhosts.name.value_or("/");
-  return vhosts.name;
-}
 
 /// Writes a file that only its owner can read, because definitions contain password hashes. It
 /// writes in place, so that the name may be a link, a device or a pipe.
@@ -75,17 +69,16 @@ Answer with_bar(Session& session, const std::string& what, const std::string& me
 }
 
 void export_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
-  const auto vhost = only_vhost(vhosts, o);
   const std::string text =
-      with_bar(session, "export", "GET", path_in({vhost}, "definitions")).body + "\n";
+      with_bar(session, "export", "GET", path_in(vhosts, "definitions")).body + "\n";
   if (o.file == "-") {
     tarry::keep_output_private();
     std::cout << printable_json(text);
     return;
   }
   write_private_file(session, o.file, text);
-  session.say("definitions" + (vhost ? " of vhost '" + *vhost + "'" : "") + " written to " +
-              o.file);
+  session.say("definitions" + (vhosts.name ? " of vhost '" + *vhosts.name + "'" : "") +
+              " written to " + o.file);
 }
 
 /// Returns words such as "policy 'p' in vhost '/'" for an object that a dry run names.
@@ -212,12 +205,11 @@ void check_import(Session& session, const VhostFilter& vhost, const std::string&
 }
 
 void import_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
-  const auto vhost = only_vhost(vhosts, o);
   const std::string text = read_file(o.file);
   const Json definitions = parse_definitions(o.file, text);
-  if (o.dry_run) return check_import(session, {vhost}, text, o.strict);
-  const std::string at = with_owner(session, path_in({vhost}, "definitions"));
-  session.confirm([&] { return import_plan(definitions, vhost); });
+  if (o.dry_run) return check_import(session, vhosts, text, o.strict);
+  const std::string at = with_owner(session, path_in(vhosts, "definitions"));
+  session.confirm([&] { return import_plan(definitions, vhosts.name); });
   const Json answer = with_bar(session, "import", "POST", at, text).json();
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   const std::string summary = skipped.empty()
@@ -258,8 +250,6 @@ void add_definition_commands(CLI::App& app, Session& session) {
       export_definitions);
   add_required(*out, "file", o->file,
                "File to write, which gets mode 0600, or - for standard output");
-  out->add_flag("--one-vhost", o->one_vhost,
-                "Export only one vhost, which is / unless --vhost is given");
   CLI::App* in = commands.add(
       "import_definitions",
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
@@ -273,8 +263,6 @@ void add_definition_commands(CLI::App& app, Session& session) {
   in->add_flag("--strict", o->strict,
                "Exit with status 1 if anything was skipped or changed; the rest is still imported. "
                "With --dry-run, also if a queue can lose messages");
-  in->add_flag("--one-vhost", o->one_vhost,
-               "Import everything into one vhost, which is / unless --vhost is given");
 }
 
 }  // namespace ctl

@@ -184,15 +184,6 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   add_field(*start, "--state", o->filter, "state",
             "Move the messages in the source's trash instead of its ready ones")
       ->check(one_of({"dropped", "discarded"}));
-  start
-      ->add_option_function<std::string>(
-          "--from",
-          [o](const std::string& queue) {
-            if (!o->filter.emplace("queue", queue).second)
-              throw Failure{kExitUsage, "--from is another name for --queue, so give only one"};
-          },
-          "Move only messages that this queue dead-lettered; the same as --queue")
-      ->check(not_empty());
   add_example(*start,
               "  tarrymqctl redrive failed-messages --rate 100 --dry-run\n"
               "  tarrymqctl redrive failed-messages --rate 100 --wait");
