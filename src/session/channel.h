@@ -158,9 +158,7 @@ class Channel {
   Fate route_and_publish(PublishRequest& request, bool mandatory, const PropertiesView& view);
   Fate publish_to_queues(const Way& way, PublishRequest& request, bool mandatory,
                          const PropertiesView& view);
-  Fate publish_to_caller(const PublishRequest& request, ByteSpan sent_header, bool mandatory);
   Fate publish_to_only_queue(PublishRequest& request, bool mandatory, const PropertiesView& view);
-  Fate hold_message(const HeldPublishes::Publish& message);
   bool holds_publishes() const { return tx_ && !tx_->committing; }
   /// These two return no targets if the route is not in the cache, or if the channel has failed.
   Way cached_way(ByteSpan route, const PropertiesView& view);
@@ -264,7 +262,7 @@ class Channel {
   void on(const method::TxSelect& m);
   void on(const method::TxCommit& m);
   void on(const method::TxRollback& m);
-  void hold_publish(const HeldPublishes::Publish& message);
+  Fate hold_publish(const HeldPublishes::Publish& message, bool is_cancel = false);
   void hold_settlement(Transaction::Settlement settlement);
   void check_transaction_memory();
   void commit_slice();
@@ -311,7 +309,6 @@ class Channel {
   void owe_silently(uint64_t change);  // owed.cc
   /// Copies the counters to where other threads read them.
   void publish_figures();
-  void count_unroutable(const RouteTargets& targets, bool returned);
 
   ConnectionImpl& connection_;
   std::shared_ptr<ChannelFigures> figures_;

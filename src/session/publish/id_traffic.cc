@@ -39,7 +39,8 @@ void IdTraffic::cancel(Channel& channel, const PublishRequest& publish, bool man
     one.publish_number = ++channel.tx_publish_number_;
     ++channel.tx_->stores_left;
   } else if (channel.tx_) {
-    return channel.hold_publish({publish.route, as_bytes(one.header), Body(ByteSpan()), mandatory});
+    channel.hold_publish({publish.route, as_bytes(one.header), Body(ByteSpan()), mandatory}, true);
+    return;
   }
   unanswered_bytes_ += one.bytes();
   unanswered_.emplace(++last_number_, std::move(one));

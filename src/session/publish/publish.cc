@@ -150,7 +150,7 @@ Channel::Fate Channel::publish_to_queues(const Way& way, PublishRequest& request
   if (rejections_) [[unlikely]]
     rejections_->note_publish(request, targets);
   if (holds_publishes())
-    return hold_message({request.route, request.header, request.body, mandatory});
+    return hold_publish({request.route, request.header, request.body, mandatory});
   request.persistent = view.delivery_mode == 2 || way.held_to_be_stored;
   const auto is_stored = [&] { return request.persistent || any_stores_every_message(targets); };
   if (too_large_to_copy(request.body.bytes().size(), targets.size()) ||
@@ -199,16 +199,13 @@ Channel::Fate Channel::publish_to_queues(const Way& way, PublishRequest& request
     // A transaction routes its publishes again at the commit.
     if (view.has_bcc && !holds_publishes()) request.header = as_bytes(without_keys);
   }
-  if (is_reply_route(request.route)) return publish_to_caller(request, sent_header, mandatory);
-  const Way way = ask_way(request.route, view);
-  return way.targets ? publish_to_queues(way, request, mandatory, view) : Fate::refused;
-}
-
-Channel::Fate Channel::publish_to_caller(const PublishRequest& request, ByteSpan sent_header,
-                                         bool mandatory) {
+  if (!is_reply_route(request.route)) {
+    const Way way = ask_way(request.route, view);
+    return way.targets ? publish_to_queues(way, request, mandatory, view) : Fate::refused;
+  }
   const HeldPublishes::Publish sent{request.route, sent_header, request.body, mandatory};
   connection_.touch(*this);
-  if (holds_publishes()) return hold_message(sent);
+  if (holds_publishes()) return hold_publish(sent);
   // A reply has no queue to wait in, so it waits in a file while the sockets are behind.
   constexpr size_t kWorthAFileBytes = 16u << 10;
   if (request.body.bytes().size() >= kWorthAFileBytes && connection_memory.output.nearly_full())
@@ -243,12 +240,6 @@ Channel::Fate Channel::publish_to_only_queue(PublishRequest& request, bool manda
   }
   post(*way.targets, request, mandatory);
   return Fate::sent;
-}
-
-Channel::Fate Channel::hold_message(const HeldPublishes::Publish& message) {
-  tx_->has_messages = true;
-  hold_publish(message);
-  return Fate::held;
 }
 
 /// A publish in a transaction counts only when the commit routes it again.
@@ -322,7 +313,9 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
   connection_.count_size(request.body.size());
   if (targets.empty()) {
     request.header = without_hidden_headers(request.header, true);
-    count_unroutable(targets, mandatory);
+    if (const auto& exchange =
+            &targets == &asked_targets_ ? asked_exchange_ : routes_.last_figures())
+      (mandatory ? exchange->returned : exchange->dropped).fetch_add(1, std::memory_order_relaxed);
     if (mandatory && unproven_) {
       connection_.note_published();
       return return_when_proven(request);
@@ -366,12 +359,6 @@ void Channel::post(const RouteTargets& targets, PublishRequest& request, bool ma
     connection_.before_publish(queue);
     queue->publish(request);
   }
-}
-
-void Channel::count_unroutable(const RouteTargets& targets, bool returned) {
-  const auto& exchange = &targets == &asked_targets_ ? asked_exchange_ : routes_.last_figures();
-  if (!exchange) return;
-  (returned ? exchange->returned : exchange->dropped).fetch_add(1, std::memory_order_relaxed);
 }
 
 void Channel::settle_noted(uint64_t tag, bool multiple, bool ack) {

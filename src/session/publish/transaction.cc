@@ -45,17 +45,19 @@ void Channel::on(const method::TxSelect&) {
   connection_.send(number, method::TxSelectOk{});
 }
 
-void Channel::hold_publish(const HeldPublishes::Publish& message) {
+Channel::Fate Channel::hold_publish(const HeldPublishes::Publish& message, bool is_cancel) {
+  if (!is_cancel) tx_->has_messages = true;
   HeldPublishes& held = tx_->publishes;
   held.add(message);
   tx_->update_charge();
   progressed_ = true;
   const SessionSettings& settings = connection_.settings();
   const size_t bytes = held.newest_bytes();
-  if (bytes < settings.large_message_bytes / 2 && !should_spill(bytes)) return;
+  if (bytes < settings.large_message_bytes / 2 && !should_spill(bytes)) return Fate::held;
   // The bytes stay charged until they are written.
   held.spill(*settings.body_files,
              [this](BodyFile& file, std::string part) { spill(file, std::move(part), true); });
+  return Fate::held;
 }
 
 void Channel::hold_settlement(Transaction::Settlement settlement) {
