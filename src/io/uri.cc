@@ -56,7 +56,9 @@ std::string in_form_of_rfc(std::string_view text, const UriForm& form) {
   const size_t path = std::min(text.find_first_of(ends), text.size());
   const size_t query = std::min(text.find('?'), text.size());
   const std::string encoded = percent_encode(text.substr(path, query - path), kKeptInPath);
-  return uri.append(text.substr(0, path)) +
+  const std::string server(text.substr(0, path));
+  const bool is_bare_ipv6 = std::ranges::count(server, ':') > 1 && !server.starts_with('[');
+  return uri + (is_bare_ipv6 ? "[" + server + "]" : server) +
          (amqp ? encoded : with_stray_percents_encoded(encoded)) +
          request_target(text.substr(query));
 }
@@ -79,7 +81,9 @@ std::string read_parts(Uri& uri, std::string_view given, const UriForm& form) {
   if (!url) return percent_decode(text, false) ? kBadServer : kBadPercent;
   if (url->has_userinfo()) uri.user = decoded(url->encoded_user());
   if (url->has_password()) uri.password = decoded(url->encoded_password());
-  const std::string server = decoded(url->encoded_host_and_port());
+  // Boost 1.81 loses the port when it decodes both at once.
+  std::string server = decoded(url->encoded_host());
+  if (url->has_port()) server.append(":").append(url->port());
   if (!server.empty() || scheme != "amqp" || !form.usual_host.empty()) {
     const bool has_host = !url->encoded_host().empty();
     const auto where =
@@ -88,6 +92,7 @@ std::string read_parts(Uri& uri, std::string_view given, const UriForm& form) {
     uri.where = {has_host ? where->host : std::string(form.usual_host), where->port};
   }
   const std::string path(url->encoded_path());
+  if (!path.empty() && path[0] != '/') return kBadServer;  // Boost 1.81 takes host:1x.
   uri.shown = scheme + "://" + server;
   (amqp ? uri.shown : uri.path) += path;
   // People write amqp://host/ and amqp://host// for the default vhost.
