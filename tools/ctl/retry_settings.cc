@@ -13,6 +13,8 @@ using tarry::kFlowRows, tarry::kRetryRows, tarry::SettingKey, tarry::SettingKeys
 using ValueType = tarry::ValueRange::Type;
 
 std::string flag_of(const SettingKey& key) {
+  // The flag --rate would not say whether it limits a queue, a group or a redrive.
+  if (std::string_view(key.argument) == "x-rate-limit") return "--rate-limit";
   std::string flag = std::string("--") + key.name;
   std::ranges::replace(flag, '_', '-');
   return flag;

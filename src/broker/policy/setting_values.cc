@@ -164,8 +164,10 @@ bool respell_arguments(FieldTable& arguments) {
 
 bool is_same_setting(std::string_view argument, FieldValue a, FieldValue b) {
   if (!setting_of_argument(argument)) return false;
-  respell_argument(argument, a);
-  respell_argument(argument, b);
+  for (FieldValue* value : {&a, &b}) {
+    if (value->is_integer()) *value = FieldValue::text(value->to_text());  // The rate 10 is 10/s.
+    respell_argument(argument, *value);
+  }
   return a.equivalent(b);
 }
 

@@ -224,14 +224,11 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
   if (reader.has("except")) out.except = reader.words("except");
   if (!reader.has("off")) return out;
   for (std::string key : reader.words("off")) {
-    // Each option is also named like its queue argument, as in --rate-limit.
-    for (const SettingKeys rows : {kRetryRows, kFlowRows}) {
-      if (const auto* row = find_setting(rows, "x-" + key, &SettingKey::argument)) key = row->name;
-    }
     std::ranges::replace(key, '-', '_');
     for (const auto& [part, setting] : {std::pair{"breaker", "breaker_failures"},
                                         {"suspects", "isolate_suspects"},
                                         {"deadline", "job_deadline"},
+                                        {"rate_limit", "rate"},
                                         {"groups", "group_by"}}) {
       if (key != part) continue;
       if (key == "groups" && !reader.has("breaker_by")) out.off.emplace_back("breaker_by");
