@@ -29,7 +29,7 @@ UNUSED = {"usr/lib/*": "gconv engines-3 libmvec.* libnsl.* libnss_compat.* libns
                        "libBrokenLocale.* libc_malloc_debug.* libmemusage.* libpcprofile.*",
           "usr/libexec": "coreutils",
           "usr/share": "doc-base info initramfs-tools lintian locale man menu zoneinfo/posix zoneinfo/right "
-                       "zoneinfo/*.tab zoneinfo/tzdata.zi",
+                       "zoneinfo/*.tab",
           "usr/sbin": "iconvconfig ldconfig rmt-tar tarcat zic",
           "usr/bin": "b2sum base32 basenc bashbug chcon clear_console csplit dir dircolors factor fmt gzexe localedef "
                      "numfmt pathchk pinky pldd pr ptx runcon sha224sum sha384sum stdbuf sum tsort tzselect users vdir "

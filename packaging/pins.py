@@ -17,7 +17,7 @@ GPL3, LGPL = "GPL-3.0-or-later", "LGPL-2.1-or-later"
 
 # Each package has its licence as an SPDX expression. Dependencies are not followed, so a set must be complete.
 SETS = {
-    # Headers, static libraries and the built-in time zones.
+    # Headers and static libraries.
     "libraries": {
         "libc6-dev": "LGPL-2.1-or-later", "linux-libc-dev": "GPL-2.0-only WITH Linux-syscall-note",
         "libgcc-12-dev": GCC, "libstdc++-12-dev": GCC, "libcrypt-dev": "LGPL-2.1-or-later",
@@ -26,7 +26,7 @@ SETS = {
         "libpcre2-dev": "BSD-3-Clause", "librocksdb-dev": "Apache-2.0 AND BSD-3-Clause",
         "libsnappy-dev": "BSD-3-Clause", "liblz4-dev": "BSD-2-Clause", "libzstd-dev": "BSD-3-Clause",
         "libbz2-dev": "bzip2-1.0.6", "zlib1g-dev": "Zlib", "libabsl-dev": "Apache-2.0",
-        "libcjose-dev": "MIT", "libjansson-dev": "MIT", "tzdata": "LicenseRef-public-domain",
+        "libcjose-dev": "MIT", "libjansson-dev": "MIT", "libboost-url1.81-dev": "BSL-1.0",
         # These have the copyright files of packages above.
         "gcc-12-base": GCC, "libre2-9": "BSD-3-Clause", "libbz2-1.0": "bzip2-1.0.6"},
     # Source packages, in the order in which sysroot.py builds them. Debian has no usable static library of these.

@@ -12,6 +12,7 @@ Release: @stamp
 Summary: Message broker for AMQP 0-9-1 with delayed retries
 License: @licence
 AutoReqProv: no
+Requires: tzdata
 Requires(post): coreutils /usr/sbin/useradd
 
 %description

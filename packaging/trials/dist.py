@@ -34,6 +34,5 @@ def check_worker(broker: Broker) -> None:
 
 
 def check_time_zones(broker: Broker) -> None:
-    """The zones are built in, so this also holds in a root without tzdata."""
     preview = broker.api("schedule-preview?cron=@daily&time_zone=Asia/Tokyo&after=2040-01-01T00:00Z&count=1")
     check(preview["turns"] == [2_209_042_800_000], f"midnight in Tokyo is not at 15:00 UTC: {preview}")
