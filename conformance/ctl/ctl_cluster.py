@@ -125,7 +125,7 @@ def hand_over_waits_until_the_new_leader_serves(rig: Rig) -> None:
 def hand_over_reports_any_other_outcome(rig: Rig) -> None:
     with playing(status()) as played:
         check("already leads" in rig.json(*played.options, "cluster", "hand-over", "a")["message"], "no message")
-        check(not played.commands, played.commands)
+        check(played.commands == [("POST", "/api/cluster/hand-over", {"node": "a"})], played.commands)
     with playing(status(), (404, {"reason": "there is no node x"})) as played:
         check("no node x" in rig.run(*played.options, "cluster", "hand-over", "x", status=NOT_FOUND)[1], "no reason")
     for words, winner in (("c", "b"), ("", "a")):

@@ -37,13 +37,13 @@ def f4_one_command_sets_a_rule_with_retry_and_flow_settings(rig: Rig) -> None:
     check(rig.json("list_retry_rules")[0]["flow"]["breaker_failures"] == 5, "the list in JSON")
     contains(rig.run("flow", "shop.orders")[0], "rule: 'shop' with ", flow, "group_by=rule")
     contains(rig.run("flow", "shop.urgent")[1], "is skipped: group_order ", "x-max-priority")
-    out, _ = rig.run("retry_rule_set", "slow", "orders", "--rate", "5", "--priority", "1", "--dry-run")
+    out, _ = rig.run("retry_rule_set", "slow", "orders", "--rate-limit", "5", "--priority", "1", "--dry-run")
     check("covered queues (1)" in out and "maximum deliveries" not in out and "dropped" not in out, out)
 
 
 def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
     declare(rig, "over", [], delayed_retry_min=1, isolate_suspects=True)
-    check(rig.run("flow_set", "over", "--rate", "7", "--group-rate", "300/15m burst 5", "--group-limit", "2",
+    check(rig.run("flow_set", "over", "--rate-limit", "7", "--group-rate", "300/15m burst 5", "--group-limit", "2",
                   "--breaker-failures", "1", "--breaker-probe-max", "3s", "--breaker-hold-max", "5000",
                   "--isolate-suspects=false")[1].endswith(" has lost isolate_suspects\n"), "the remark")
     check(rig.json("flow", "over")["override"] == {
@@ -51,7 +51,7 @@ def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
         "breaker_probe_max": 3000, "breaker_hold_max": 5000, "isolate_suspects": False}, "the override")
     contains(rig.run("flow", "over")[0], "declared: group_by=header:k isolate_suspects=true\n", " rate=override",
              "breaker: closed\n")
-    contains(rig.run("flow_set", "over", "--rate", "8")[1], "group_limit=2 is no longer set")
+    contains(rig.run("flow_set", "over", "--rate-limit", "8")[1], "group_limit=2 is no longer set")
     rig.run("flow_clear", "over")
     contains(rig.run("flow", "over")[0], "override: none\n")
 
@@ -121,7 +121,7 @@ def mistakes_are_named(rig: Rig) -> None:
     rig.run("declare_queue", "plain")
     for status, line, word in (
             (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate=", "empty"),
-            (REFUSED, "flow_set plain --rate fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group-by"),
+            (REFUSED, "flow_set plain --rate-limit fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group-by"),
             (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
             (USAGE, "pause_queue plain --for 30", "unit"),

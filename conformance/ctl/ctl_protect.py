@@ -182,7 +182,7 @@ def test_the_summary_and_the_list_name_a_maximum_age(rig):
 
 def test_off_takes_each_name_of_an_option(rig):
     contains(rig.run("protect", "^a$", "--rate-limit", "5/s", "--limit", "3")[0], "limited to 5/s")
-    changes = rig.json("protect", "^a$", "--off", "rate-limit,delivery-limit")["changes"]
+    changes = rig.json("protect", "^a$", "--off", "rate-limit,limit")["changes"]
     assert sorted(line.split(":")[0] for line in changes) == ["limit", "rate"]
 
 

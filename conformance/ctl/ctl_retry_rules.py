@@ -192,7 +192,7 @@ def replacing_names_what_it_removes(rig: Rig) -> None:
     rig.run("-p", "less", "declare_queue", "q")
     safe_rule(rig, "less", "q", "--dead-letter-queue", "dead", "--group-by", "queue")
     contains(safe_rule(rig, "less", "q", "--dry-run")[0], "would remove from the rule: group_by=queue\n")
-    rule = "-p", "less", "retry_rule_set", "r", "q", "--rate", "5"
+    rule = "-p", "less", "retry_rule_set", "r", "q", "--rate-limit", "5"
     contains(rig.run(*rule)[0], "rule: limit=0 min=3600000 group_by=queue;", "no retries any more", "queue 'dead'")
     contains(rig.run(*rule, "--no-dead-letter-queue", "--format", "json")[1], "rule: dead_letter_queue=dead\n")
     override = "-p", "less", "retry_set", "q", "--min", "1h"

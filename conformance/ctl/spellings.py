@@ -84,7 +84,7 @@ def test_actions_take_any_duration_and_rate(rig: Rig) -> None:
     for rate, time in ("100/s", "1s"), ("1/m", "3m"), ("0.5", "6s"):
         contains(rig.run("retry_messages", "--all", "--rate", rate, "--dry-run")[0], f"about {time}.")
         contains(rig.api("POST", "messages/%2F/retry", {"all": True, "rate": rate, "dry_run": True})["summary"], time)
-        rig.run("redrive", "q", "--rate", rate, "--count", "1", "--dry-run")
+        rig.run("redrive", "q", "--rate", rate, "--limit", "1", "--dry-run")
     rig.run("pause_queue", "q", "--for", "1h30m")
     for number in "+50", "0x40":   # Flags have always taken these.
         rig.run("--timeout", number, "redrive", "q", "--rate", number, "--dry-run")
@@ -101,7 +101,7 @@ def test_a_refusal_names_what_was_typed_and_shows_a_right_spelling(rig: Rig) -> 
             ("list_messages", "--failed-before", "2026-02-30T12:00:00Z", "2026-01-31T12:00:00Z"),
             ("list_messages", "--age-max", "5M", "1h30m"), ("audit", "--since", "2026-01-31T12:00", "zone"),
             ("redrive q", "--rate", "fast", "100/s"), ("redrive q", "--limit", "1k", "whole number"),
-            ("redrive q", "--count", "1.5", "whole number"),
+            ("redrive q", "--limit", "1.5", "whole number"),
             ("postpone_messages --all", "--for", "30", "30s"), ("status", "--timeout", "2d", "to 1d")):
         contains(rig.run(*command.split(), flag, value, status=USAGE)[1], f"{flag}: got '{value}'", right)
     rig.api("PUT", "queues/%2F/s", {"durable": True, "arguments": {"x-queue-type": "stream"}})

@@ -86,7 +86,7 @@ def test_a_password_may_be_typed_as_it_is(broker: Broker) -> None:
     prepare(broker, password)
     for typed in password, quote(password):
         run(0, CTL, "--uri", f"kim:{typed}@127.0.0.1:{broker.http}", "list_vhosts")
-        perf(f"amqp://kim:{typed}@127.0.0.1:{broker.amqp}")
+    perf(f"amqp://kim:{quote(password)}@127.0.0.1:{broker.amqp}")
     check("query of --uri is ignored" in perf(f"{broker.url}?heartbeat=30"), "the query is dropped silently")
 
 
@@ -119,9 +119,9 @@ def test_the_tools_take_an_ipv6_address(broker: Broker) -> None:
         skip("this machine has no IPv6")
     broker.flags += ["--bind", "127.0.0.1,::1"]
     prepare(broker, "s3")
-    for host in "[::1]", "::1":
-        run(0, CTL, "--uri", f"http://{host}:{broker.http}", "list_vhosts")
-        perf(f"amqp://{host}:{broker.amqp}")
+    run(0, CTL, "--uri", f"http://[::1]:{broker.http}", "list_vhosts")
+    run(0, CTL, "--uri", "http://::1", "--port", str(broker.http), "list_vhosts")
+    perf(f"amqp://[::1]:{broker.amqp}")
     migrate(broker, f"amqp://[::1]:{broker.amqp}", "--dry-run")
 
 

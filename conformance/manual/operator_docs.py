@@ -1,7 +1,8 @@
 """Checks the pages of the manual against the programs.
 
-It checks that the commands, flags, settings, fields, routes, metrics and alerts that the pages name exist. It also runs
-the code blocks that follow these markers, on a new broker for each page (support/operator_site.py):
+The manual is the promise to users. So the commands, flags, settings, fields, routes, metrics and alerts that the pages
+name must exist, and the pages must name each command, flag, setting, route and metric that exists. This also runs the
+code blocks that follow these markers, on a new broker for each page (support/operator_site.py):
 
     <!-- example -->          A shell script that must succeed. Those of a page run in their order.
     <!-- example: start -->   A shell script whose last line starts a broker, or a configuration file. The broker must
@@ -32,11 +33,12 @@ RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_te
 OTHER_NAMES = {
     "failed_share", "lost_share", "wait_ms", "work_ms",   # Only a queue that has had work shows these.
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
-    "delivery_count_max", "delivery_count_min", "due_after", "etcd_member", "user_id", "key_base64",
+    "delivery_count_max", "delivery_count_min",   # An upgrade step names them.
+    "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "auth_time", "extra_scope",
-    "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target", "older_rule",
+    "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
     "no_key", "standing_by", "failures_seen", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
@@ -227,6 +229,35 @@ def metrics_exist(site: Site) -> None:
         require_known("metrics that " + path + " lacks", wanted, samples | {s.removesuffix("_bucket") for s in samples})
 
 
+def everything_is_named(site: Site) -> None:
+    """The metrics under RabbitMQ's names follow its manual, and prometheus.py checks them."""
+    manual = "".join(page.read_text() for page in DOCS.glob("**/*.md") if "internals" not in page.parts)
+    words = set(re.findall(r"[\w-]+", manual))
+    settings = set(re.findall(r"^(\w+) = ", site.shell("tarrymq --print-config"), re.M))
+    require_known("settings that the manual lacks", settings, words)
+
+    calls = ["tarrymq", "tarrymq-dump", "tarrymqperf", "tarrymqctl"]
+    calls += ["tarrymqctl " + command for command in commands_of(site) - {"help"}]
+    calls += ["tarrymqctl cluster " + command for command in ("hand-over", "await-in-sync", "forget", "recover")]
+    declared = re.findall(r"^  (-\S+)", site.shell("\n".join(call + " --help" for call in calls)), re.M)
+    flags = set(re.findall(r"--[a-z][a-z0-9-]*", " ".join(declared)))
+    require_known("flags that the manual lacks", flags, words | {"--" + name.replace("_", "-") for name in settings})
+
+    def shape(path: str) -> str:
+        return re.sub(r"{\w+}", "{}", path)
+
+    routes = {f"{method.upper()} {shape(path)}"
+              for path, methods in site.json("/api/openapi.json")["paths"].items() for method in methods}
+    named = {f"{method} {shape(path)}" for methods, path in re.findall(r"`((?:[A-Z]+ )+)(/[^ ?`]+)", manual)
+             for method in methods.split()}
+    with_any_action = {route.removesuffix("drop") + "{}" for route in named if route.endswith("/drop")}
+    require_known("routes that the manual lacks", routes, named | with_any_action)
+
+    site.shell(f"{ADD_LINKS}\n{ADD_STREAM}\ntarrymqctl pause_queue orders")
+    metrics = site.get("/metrics")[1] + site.get("/metrics/per-object")[1]
+    require_known("metrics that the manual lacks", set(re.findall(r"^# TYPE (tarrymq_\w+)", metrics, re.M)), words)
+
+
 def alerts_are_documented_and_tested() -> None:
     alerts = set(re.findall(r"- alert: (\w+)", RULES))
     check(alerts, "found no alerts")
@@ -251,6 +282,7 @@ def test(case):
     ("the named settings, variables and fields exist", settings_and_fields_exist),
     ("the named routes exist, and those that are left out do not", routes_exist),
     ("the metrics of the pages and the alert rules exist", metrics_exist),
+    ("the manual names each flag, setting, route and metric", everything_is_named),
 ])
 def test_on_a_site(case):
     with running_site() as site:

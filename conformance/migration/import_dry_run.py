@@ -254,14 +254,14 @@ def test_the_exit_status(rig: Rig) -> None:
         dry_run(rig, file, "--strict", status=REFUSED)
         assert json.loads(dry_run(rig, file, "--strict", "--format", "json", status=REFUSED)[0])
     contains(dry_run(rig, {"queues": [{"name": "q"}]}, status=REFUSED)[1], "has no vhost")
-    contains(dry_run(rig, {"queues": [{"name": "q"}]}, "--one-vhost")[0], "queue 'q' in vhost '/'")
+    contains(dry_run(rig, {"queues": [{"name": "q"}]}, "--vhost=/")[0], "queue 'q' in vhost '/'")
     dry_run(rig, harmless, "--vhost", "missing", status=NOT_FOUND)
     rig.api("PUT", "users/kim", {"password": "kim", "tags": "policymaker,monitoring"})
     rig.api("PUT", "permissions/%2F/kim", ALL)
-    for options in list[str](), ["--one-vhost"]:
+    for options in list[str](), ["--vhost=/"]:
         assert not dry_run(rig, risky, "--user", "kim", "--password", "kim", *options, status=FORBIDDEN)[0]
     rig.api("DELETE", "vhosts/%2F")
-    contains(dry_run(rig, harmless, "--one-vhost", status=NOT_FOUND)[1], "no vhost '/'")
+    contains(dry_run(rig, harmless, "--vhost=/", status=NOT_FOUND)[1], "no vhost '/'")
 
 
 def test_a_file_that_does_not_fit_takes_no_room_from_clients() -> None:
@@ -289,10 +289,6 @@ def test_a_move_sees_what_the_import_would_do(rig: Rig) -> None:
         rig.api("DELETE", "queues/%2F/binned/contents")
         until(lambda: rig.api("GET", "queues/%2F/binned")["discarded_messages"] == 1, "the trash has the message")
         old.api("policies/%2F/re2", policy("re2", "^*binned", {"expires": 1000}), "PUT")
-        # What an interrupted move has left hides neither a danger, nor is it one.
-        declare(old, "coming", 1)
-        rig.api("PUT", "policies/%2F/tarry.move.gone", policy("", "binned", {"queue-mode": "lazy"}, priority=9))
-        rig.api("PUT", "policies/%2F/tarry.move.mended", policy("", "coming", {"message-ttl": 1}, priority=9))
         err = move(rig, old, old.http, status=REFUSED)
         contains(err, "'binned' in vhost '/': it has messages here", "policy 're2' expires", "because 1 queue")
         old.api("policies/%2F/re2", method="DELETE")

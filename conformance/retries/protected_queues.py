@@ -177,7 +177,7 @@ def test_f4_a_retry_loop_of_the_program_goes_on(site, keyed):
 def test_f4_what_no_stronger_rule_names_comes_from_protect(site):
     site.declare("q")
     site.protect("--framework", "celery", "--limit", "7")
-    assert site.run("retry_rule_set", "later", "^q", "--rate", "9/s", "--min", "2s", "--breaker-failures", "3")[1] == ""
+    assert site.run("retry_rule_set", "later", "^q", "--rate-limit", "9/s", "--min", "2s", "--breaker-failures", "3")[1] == ""
     flow, retry = site.effective("q"), site.effective("q", "retry")
     assert (flow["rate"], flow["breaker_failures"], flow["breaker_by"]) == ("9/s", 3, "header:task")
     assert flow["job_due_by"] == "header:eta" and flow["retry_rejected"] and flow["isolate_suspects"]
@@ -185,7 +185,7 @@ def test_f4_what_no_stronger_rule_names_comes_from_protect(site):
     contains(site.run("flow", "q")[0], "'later' over 'protect-all'")
     assert site.api("GET", "retry-rules/%2F/protect-all")["queues"] == 1
     site.protect("--off", "breaker", "--priority", "-50", pattern="^q$")
-    site.run("retry_rule_set", "later", "^q", "--rate", "9/s")
+    site.run("retry_rule_set", "later", "^q", "--rate-limit", "9/s")
     assert site.effective("q")["breaker_failures"] is None and site.effective("q")["retry_rejected"]
     site.run("retry_rule_set", "later", "^q", "--type", "disabled")
     assert not site.api("GET", "queues/%2F/q/retry")["enabled"]
@@ -223,7 +223,7 @@ def test_f4_whatever_takes_a_setting_away_says_so(site):
     contains(site.run("retry_set", "q", "--type", "disabled")[1], "has lost breaker_failures")
     site.run("retry_set", "q", "--max-age", "9d")
     contains(site.run("retry_clear", "q")[1], "has lost max_age")
-    contains(site.run("flow_set", "q", "--rate", "1/s", "--isolate-suspects=false")[1], "has lost isolate_suspects")
+    contains(site.run("flow_set", "q", "--rate-limit", "1/s", "--isolate-suspects=false")[1], "has lost isolate_suspects")
     contains(site.run("flow_clear", "q")[1], "has lost rate")
     contains(site.run("protect", ".*", "--off", "deadline", "--dry-run")[0], "q: It loses job_deadline.")
 
@@ -293,7 +293,7 @@ def test_a_released_rule_is_converted_and_stays_so(tmp_path):
         rig = Rig(broker)
         rig.api("PUT", "permissions/shop/guest", dict.fromkeys(("configure", "write", "read"), ".*"))
         before = rig.api("GET", "retry-rules/shop/protect-none")
-        assert before["protects"] and rig.json("protect", "^none", "-p", "shop")["changes"] == []
+        assert rig.json("protect", "^none", "-p", "shop")["changes"] == ["protects: from none to true"]
         broker.kill()
         broker.start()
-        assert rig.api("GET", "retry-rules/shop/protect-none") == before
+        assert rig.api("GET", "retry-rules/shop/protect-none") == before | {"protects": True}

@@ -35,8 +35,12 @@ def arguments(settings: dict[str, Any]) -> dict[str, Any]:
     return {ARGUMENTS[key]: value for key, value in settings.items()}
 
 
+def flag(key: str) -> str:
+    return "--rate-limit" if key == "rate" else "--" + key.replace("_", "-")
+
+
 def flags(settings: dict[str, Any]) -> list[str]:
-    return [f"-{argument[1:]}={value}" for argument, value in arguments(settings).items()]
+    return [f"{flag(key)}={value}" for key, value in settings.items()]
 
 
 @pytest.fixture(scope="module")
@@ -46,7 +50,7 @@ def api() -> Iterator[Api]:
 
 
 @pytest.mark.parametrize("number", range(len(RETRIES)))
-def test_every_place_takes_a_spelling_and_stores_the_old_form(api: Api, number: int) -> None:
+def test_every_place_takes_a_spelling_and_stores_one_form(api: Api, number: int) -> None:
     retry, rig, n = RETRIES[number], Rig(api.broker), str(number)
     typed, stored = values(retry | FLOW, TYPED), values(retry | FLOW, STORED)
     with channel_of(api) as channel:
@@ -70,15 +74,17 @@ def test_every_place_takes_a_spelling_and_stores_the_old_form(api: Api, number: 
     for _ in range(2):
         assert not (api.broker.api("definitions/%2F", file, "POST") or {}).get("skipped")
     api.crash()
+    # Among a queue's arguments, a list or a rate stays as it was written.
+    texts = {key: typed[key] for key in typed.keys() & {"delays", "group_rate", "rate"} if isinstance(typed[key], str)}
     for place in ("amqp", "old", "http", "file"):
-        assert api("GET", place + n)["arguments"] == arguments(stored), place
+        assert api("GET", place + n)["arguments"] == arguments(stored if place == "old" else stored | texts), place
     for place in ("http", "ctl", "file"):
         assert stored.items() <= api("GET", f"/retry-rules/%2F/{place}{n}").items(), place
         queue = f"over-{place}{n}"
         assert api("GET", queue + "/retry")["override"] | api.flow(queue)["override"] == stored, place
 
 
-def test_a_declaration_is_compared_by_its_meaning_and_keeps_a_text_that_older_releases_read(api: Api) -> None:
+def test_a_declaration_is_compared_by_its_meaning_and_keeps_its_text(api: Api) -> None:
     first: dict[str, Any] = {
         "x-delayed-retry-delays": "1s, 60s", "x-rate-limit": 10, "x-group-by": "queue", "x-group-rate": "5/60s"}
     api.declare("same", first)
@@ -90,7 +96,7 @@ def test_a_declaration_is_compared_by_its_meaning_and_keeps_a_text_that_older_re
         assert f"inequivalent arg '{name}'" in refusal(api, {**first, name: value}, "same")
 
 
-def test_a_policy_and_a_shovel_store_the_old_form_too(api: Api) -> None:
+def test_a_policy_and_a_shovel_store_that_form_too(api: Api) -> None:
     api("PUT", "/policies/%2F/p", {"pattern": "^$", "definition": {"delivery-limit": "5"}}, 201)
     assert api("GET", "/policies/%2F/p")["definition"] == {"delivery-limit": 5}
     api.declare("endless", {"x-delivery-limit": "-1"})
@@ -112,7 +118,7 @@ def test_a_refusal_names_the_argument_key_or_flag_and_shows_a_right_value(api: A
         given = {"min": 1, key: value}
         for text, name in ((refusal(api, arguments(given)), f"'{ARGUMENTS[key]}'"),
                            (api.rule("wrong", "", 400, **given)["reason"], key + ": "),
-                           (rig.run("retry_rule_set", "r", "", *flags(given), status=status)[1], ARGUMENTS[key][1:])):
+                           (rig.run("retry_rule_set", "r", "", *flags(given), status=status)[1], flag(key))):
             contains(text, name, right)
             assert "longstr" not in text and "convert" not in text
     contains(rig.run("flow_set", "wrong", "--group-limit", "1", status=REFUSED)[1], "--group-limit requires --group-by")
@@ -122,7 +128,7 @@ def test_a_refusal_names_the_argument_key_or_flag_and_shows_a_right_value(api: A
 def test_commands_print_their_results_with_one_form_of_duration(api: Api) -> None:
     rig = Rig(api.broker)
     api.declare("shown", {"x-group-by": "queue"})
-    contains(rig.run("flow_set", "shown", "--rate", "7")[0], "override: rate=7/s\n", "effective: group_by=queue")
+    contains(rig.run("flow_set", "shown", "--rate-limit", "7")[0], "override: rate=7/s\n", "effective: group_by=queue")
     assert rig.json("flow_set", "shown", "--rate-limit", "8/m")["override"] == {"rate": "8/m"}
-    assert rig.run("group_set", "shown", "*", "--group-limit", "2")[0] == "exception: limit=2 paused=false\n"
+    assert rig.run("group_set", "shown", "*", "--limit", "2")[0] == "exception: limit=2 paused=false\n"
     contains(rig.run("retry_preview", "--delays", "90s,30s")[0], "retry 1: 1m30s later", "retry 2: 30s later, 2m after")

@@ -202,13 +202,13 @@ def test_a_small_tenant_is_second(broker: Broker, writer: Writer, flow: dict[str
 def test_a_queue_that_is_full_of_a_paused_key_says_so_and_goes_on_with_room(broker: Broker, writer: Writer) -> None:
     broker.api("policies/%2F/short", {"pattern": "^q$", "definition": {"max-length": 10}}, "PUT")
     writer.stream().queue("q", **FED, group_by="header:key")
-    broker.api(path("q", "groups", "away"), {"paused": True}, "PUT")
+    broker.api(path("q", "group", key="away"), {"paused": True}, "PUT")
     writer.add(numbered(range(1200)), headers={"key": "away"}).add(numbered([1200, 1201]), headers={"key": "here"})
     broker.logged("is full with 10 messages")
     broker.api("policies/%2F/short", {"pattern": "^q$", "definition": {"max-length": 1201}}, "PUT")
     assert numbers(until(lambda: writer.get("q"), "nothing is fed") for _ in range(2)) == [1200, 1201]
     holds_back(broker, 1200)
-    broker.api(path("q", "groups", "away"), {"limit": 200}, "PUT")
+    broker.api(path("q", "group", key="away"), {"limit": 200}, "PUT")
     holds_back(broker, 1000)
 
 
@@ -334,7 +334,7 @@ def test_a_paused_queue_goes_on_where_it_was(broker: Broker, writer: Writer) -> 
     writer.stream().add(numbered(range(3000))).queue("q", stream_source="s")
     broker.api(path("q", "pause"), {}, "PUT")
     worker = Reader(broker, queue="q")
-    broker.api(path("s", "feeds", "q"), {"offset": 0}, "PUT")
+    broker.api(path("s", "feed", queue="q"), {"offset": 0}, "PUT")
     shows(broker, "q", messages_ready=1000)
     worker.gets_nothing()
     assert places(broker)["q"]["offset"] == 1000
@@ -412,10 +412,10 @@ def test_the_start_of_a_feed_survives_a_kill(broker: Broker, writer: Writer) -> 
 def test_an_operator_moves_a_feed(broker: Broker, writer: Writer) -> None:
     writer.stream().queue("q", **FED).queue("plain").add(numbered(range(10)))
     shows(broker, "q", messages_ready=10)
-    broker.api(path("s", "feeds", "q"), {"offset": 6}, "PUT")
+    broker.api(path("s", "feed", queue="q"), {"offset": 6}, "PUT")
     assert broker.kill() == ""
     gives(broker.start(), [*range(10), *range(6, 10)])
-    assert broker.request("PUT", "/api/" + path("s", "feeds", "plain"), {"offset": 0}).status == 404
+    assert broker.request("PUT", "/api/" + path("s", "feed", queue="plain"), {"offset": 0}).status == 404
 
 
 def test_retention_does_not_wait_for_a_feed(broker: Broker, writer: Writer) -> None:
@@ -435,7 +435,7 @@ def test_a_restart_remembers_what_was_missed_until_a_move(broker: Broker, writer
 
     writer.stream(stream_max_segment_size_bytes=3000).queue("q", **FED, max_length=2).add(numbered(range(20), 1000))
     stands_at(broker, "q", 2)
-    broker.api(path("s", "readers", "r"), {"offset": 0}, "PUT")
+    broker.api(path("s", "reader", name="r"), {"offset": 0}, "PUT")
     broker.api(path("s", "trim"), {"before": 10})
     first = places(broker)["r"]["offset"]
     writer.queue("stored after the places")
@@ -444,5 +444,5 @@ def test_a_restart_remembers_what_was_missed_until_a_move(broker: Broker, writer
     assert missed() == [first - 2, first]
     until(lambda: "before the fed queue" in str(broker.api("attention")), "nothing points it out")
     gives(broker, [0, 1, *range(first, 20)])
-    broker.api(path("s", "feeds", "q"), {"offset": "next"}, "PUT")
+    broker.api(path("s", "feed", queue="q"), {"offset": "next"}, "PUT")
     assert missed() == [0, first]

@@ -130,7 +130,7 @@ def test_a_generated_tag_is_no_name(broker: Broker, writer: Writer, tag: str) ->
 
 def test_an_operator_moves_and_forgets_readers(broker: Broker, writer: Writer) -> None:
     name = "a/b %2F <é>"
-    route = path("s", "readers", name)
+    route = path("s", "reader", name=name)
     writer.stream().add(numbered(range(10)))
     broker.api(route, {"offset": 7}, "PUT")
     assert broker.kill() == ""
@@ -173,7 +173,7 @@ def test_the_number_of_places_is_bounded(broker: Broker, writer: Writer) -> None
     writer.ask(60, 20, consume("s", "more", stream_automatic_offset_tracking=True), 406, "10,?000")
     writer.ask(50, 10, queue_declare("fed", arguments(stream_source="s"), 2), 406, "10,?000")
     assert status(broker, "GET", path("fed")) == 404
-    assert status(broker, "PUT", path("s", "readers", "more"), {"offset": 0}) == 400
+    assert status(broker, "PUT", path("s", "reader", name="more"), {"offset": 0}) == 400
     Reader(broker, name="17").gets_nothing()
 
 
@@ -211,12 +211,12 @@ def test_the_routes_need_a_stream_and_the_right_to_read_it(broker: Broker, write
     writer.stream().queue("q").queue("fed", stream_source="s")
     broker.api("users/u", {"password": "p", "tags": "management"}, "PUT")
     broker.api("permissions/%2F/u", {"configure": ".*", "write": ".*", "read": "^(q|mine)$"}, "PUT")
-    for method, parts, body in [("POST", ["stream"], {"offset": 0, "count": 1}), ("POST", ["replay"], {"target": "q"}),
-                                ("PUT", ["readers", "r"], {"offset": 0}), ("PUT", ["feeds", "fed"], {"offset": 0}),
-                                ("POST", ["trim"], {"before": 0})]:
-        assert status(broker, method, path("missing", *parts), body) == 404, parts
-        assert status(broker, method, path("fed", *parts), body) == 400, parts
-        assert status(broker, method, path("s", *parts), body, login="u:p") in (401, 403), parts
+    for method, route, body in [("POST", "/stream", {"offset": 0, "count": 1}), ("POST", "/replay", {"target": "q"}),
+                                ("PUT", "/reader?name=r", {"offset": 0}), ("PUT", "/feed?queue=fed", {"offset": 0}),
+                                ("POST", "/trim", {"before": 0})]:
+        assert status(broker, method, path("missing") + route, body) == 404, route
+        assert status(broker, method, path("fed") + route, body) == 400, route
+        assert status(broker, method, path("s") + route, body, login="u:p") in (401, 403), route
     Client(broker.amqp, user="u", password="p").ask(50, 10, queue_declare("mine", arguments(stream_source="s"), 2), 403)
 
 

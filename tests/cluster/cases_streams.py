@@ -80,7 +80,7 @@ def a_new_leader_knows_the_places_of_readers_and_what_was_trimmed(cluster: Clust
     Writer(old).stream(stream_max_segment_size_bytes=10_000).add(numbered(range(100), 1000))
     Reader(old, "first", name="r").read(70)
     stands_at(old, "r", 70)
-    old.api(path("s", "readers", "moved"), {"offset": 60}, "PUT")
+    old.api(path("s", "reader", name="moved"), {"offset": 60}, "PUT")
     old.api(path("s", "trim"), {"before": 50})
     first = offsets(Reader(old, "first").take(1))
     cluster.hand_over(new)

@@ -23,7 +23,8 @@ OLDER_FORMAT = 15
 def start_in_format(cluster: Cluster, number: int) -> tuple[Messages, list[Node]]:
     nodes = cluster.form(size=2, cluster_lease_seconds=LONG_LEASE_S, cluster_follower_timeout_ms=LONG_TIMEOUT_MS)
     ledger = Messages().add(nodes[0])
-    cluster.kill_nodes()
+    for node in reversed(nodes):
+        node.stop()
     cluster.etcd.write("state", cluster.etcd.read("state") | {"format": number})
     return ledger, cluster.start()
 

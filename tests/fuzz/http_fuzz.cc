@@ -10,10 +10,10 @@
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "unit/http/monitored_server.h"
 #include "tarrymq/oauth/oauth.h"
 #include "tarrymq/runtime/log.h"
 #include "unit/broker/broker_fixture.h"
+#include "unit/http/monitored_server.h"
 
 namespace {
 

@@ -2,6 +2,7 @@
 
 #include "fuzz/fuzz_support.h"
 #include "oauth/provider.h"
+#include "tarrymq/runtime/text.h"
 
 namespace {
 
@@ -60,7 +61,7 @@ void check_pattern(std::string_view symbols, std::string_view letters) {
 
 /// The input has up to three lines. Each parser gets the first, and all three also make a token.
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t size) {
-  auto lines = parts_of({reinterpret_cast<const char*>(data), size}, "\n");
+  auto lines = items_of({reinterpret_cast<const char*>(data), size}, "\n");
   lines.resize(3);
   const std::string first(lines[0]);
   const Json document = parse_object(first);

@@ -39,8 +39,9 @@ def offsets(deliveries: Iterable[Delivery]) -> list[int]:
     return list(map(offset_of, deliveries))
 
 
-def path(queue: str, *parts: str) -> str:
-    return "/".join(["queues/%2F", *map(quote, [queue, *parts])])
+def path(queue: str, /, *parts: str, **query: str) -> str:
+    parameters = "&".join(f"{name}={quote(value)}" for name, value in query.items())
+    return "/".join(["queues/%2F", *map(quote, [queue, *parts])]) + (parameters and "?" + parameters)
 
 
 def consume(queue: str, tag: str = "c", flags: int = 0, **named: object) -> bytes:

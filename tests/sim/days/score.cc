@@ -79,8 +79,9 @@ class Days {
   }
 
   void look(bool learns, monitor::TakeConcern take) {
-    monitor::find_queue_concerns(monitor_, {{.user = "", .unrestricted = true}, "", learns},
-                              [](const auto& work) { work(); }, std::move(take), [](const auto&) {});
+    monitor::find_queue_concerns(
+        monitor_, {{.user = "", .unrestricted = true}, "", learns},
+        [](const auto& work) { work(); }, std::move(take), [](const auto&) {});
   }
 
   void compare_overview() {

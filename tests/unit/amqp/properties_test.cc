@@ -1,8 +1,7 @@
-#include "tarrymq/amqp/properties.h"
-
 #include <gtest/gtest.h>
 
 #include "tarrymq/amqp/delivered_header.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_writer.h"
 #include "unit/amqp/amqp_support.h"
 

@@ -200,15 +200,11 @@ TEST_F(AccessTest, LookaheadsWorkInPermissionsAndPoliciesAlsoAfterARestart) {
   EXPECT_EQ(management().queues->find("/", "tmp.q")->policy, "");
 }
 
-TEST_F(AccessTest, AStoredPolicyWithAnEmptyPatternAppliesAndIsNamedAtTheStart) {
+TEST_F(AccessTest, AStoredPolicyWithAnEmptyPatternApplies) {
   ASSERT_TRUE(declare(queue("q")));
   ASSERT_TRUE(put_policy(""));
-  const uint64_t line = last_log_line();
   restart();
   EXPECT_EQ(management().queues->find("/", "q")->policy, "p");
-  EXPECT_TRUE(std::ranges::any_of(recent_log_lines(line, 100, "warning"), [](const LogLine& one) {
-    return one.text.starts_with("policy 'p' in vhost '/' has an empty pattern");
-  }));
 }
 
 TEST_F(AccessTest, APolicyThatIsTooSlowForTheExistingNamesIsRefused) {

@@ -1,6 +1,5 @@
 // What the audit record hides, and what it stores when.
 #include "tarrymq/broker/management/audit.h"
-
 #include "broker/stored/definition_codec.h"
 #include "unit/broker/broker_fixture.h"
 
@@ -39,13 +38,11 @@ class AuditStorage : public BrokerTest {
  protected:
   AuditStorage() { options_.audit_entries_max = 2; }
 
-  /// Counts the parameters of a vhost that cannot exist, which older releases erase.
   auto stored_entries() {
     store_->definitions().write_and_wait({});
     return std::ranges::count_if(store_->definitions().read_all(), [](const auto& one) {
       const auto key = definition::decode(one.first, one.second)->key;
-      return key.kind == definition::Kind::parameter && !key.parts[0].empty() &&
-             key.parts[1].empty();
+      return key.kind == definition::Kind::parameter && key.parts[0] == "tarry-audit";
     });
   }
 };

@@ -30,7 +30,8 @@ class Migration : public BrokerTest {
   /// Turns the queue "stand-in", with its messages, into one that has passed no check.
   void restart_with(const std::string& name, const FieldTable& given, FieldTable more = {}) {
     ASSERT_TRUE(declare(queue("stand-in")));
-    more.set("id", FieldValue::int64(static_cast<int64_t>(vhost().find_queue("stand-in")->id.value)));
+    more.set("id",
+             FieldValue::int64(static_cast<int64_t>(vhost().find_queue("stand-in")->id.value)));
     more.set("arguments", FieldValue::table(given));
     restart_with({{{definition::queue_key("/", name), definition::kVersion + more.encode()}},
                   {definition::queue_key("/", "stand-in")}});
@@ -39,7 +40,8 @@ class Migration : public BrokerTest {
   std::map<std::string, std::string> stored() {
     const auto all = store_->definitions().read_all();
     std::map<std::string, std::string> own(all.begin(), all.end());
-    std::erase_if(own, [](const auto& one) { return one.first.find("tarry-audit") != std::string::npos; });
+    std::erase_if(
+        own, [](const auto& one) { return one.first.find("tarry-audit") != std::string::npos; });
     return own;
   }
 
@@ -85,7 +87,11 @@ class Migration : public BrokerTest {
     ASSERT_TRUE(bind({"tarry.dead-letters.dead", "dead", "", true, {}}));
     RetryRuleInfo rule{"/", "r", "^q", 0, {}};
     rule.settings.min_ms = 1000;
-    const PolicyInfo policy{"/", "tarry.rule.r", "^q", "queues", -1'000'000,
+    const PolicyInfo policy{"/",
+                            "tarry.rule.r",
+                            "^q",
+                            "queues",
+                            -1'000'000,
                             arguments({{"dead-letter-exchange", word("tarry.dead-letters.dead")},
                                        {"dead-letter-strategy", word("at-least-once")}})};
     restart_with({{put(rule), put(policy)}, {}});
@@ -124,9 +130,11 @@ TEST_F(Migration, ArgumentsGetTheirOwnNamesBack) {
   const FieldValue min = FieldValue::int32(500);
   restart_with("endless", arguments({{"x-delivery-limit", FieldValue::int64(INT64_MAX)},
                                      {"x-delayed-retry-min", min},
+                                     {"x-queue-type", word("quorum")},
                                      {"x-tarry-no-delivery-limit", FieldValue::boolean(true)}}));
-  EXPECT_EQ(arguments_of("endless"),
-            arguments({{"x-delivery-limit", FieldValue::int64(-1)}, {"x-delayed-retry-min", min}}));
+  EXPECT_EQ(arguments_of("endless"), arguments({{"x-delivery-limit", FieldValue::int64(-1)},
+                                                {"x-delayed-retry-min", min},
+                                                {"x-queue-type", word("quorum")}}));
   restart_with("typed", arguments({{"x-tarry-retry-type", word("all")}}));
   EXPECT_EQ(arguments_of("typed"), arguments({{"x-delayed-retry-type", word("all")}}));
   restart_with("own", arguments({{"x-tarry-retry-type", min}}));
@@ -172,7 +180,11 @@ TEST_F(Migration, IdsThatTakeEffectLeaveABacklogWithEqualIds) {
 TEST_F(Migration, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {
   const FieldValue huge{'L', int64_t{-2}};
   const ExchangeSpec spec{
-      "x", ExchangeType::fanout, true, false, false,
+      "x",
+      ExchangeType::fanout,
+      true,
+      false,
+      false,
       arguments({{"x-message-deduplication", FieldValue::boolean(true)}, {"x-cache-ttl", huge}})};
   restart_with({{{definition::exchange_key("/", "x"), definition::exchange_value(spec)}}, {}});
   restart_with("q", arguments({{"x-message-ttl", huge}, {"x-max-length", huge}}));
@@ -182,17 +194,19 @@ TEST_F(Migration, AnAmountThatWasReadAsUnsignedKeepsItsMeaning) {
 }
 
 TEST_F(Migration, AnOverrideIsReadFromBothFieldsAndInEverySpelling) {
-  restart_with("q", {},
-               arguments({{"added_retries", FieldValue::table(arguments({{"min", FieldValue::int64(5)}}))},
-                          {"job_override", FieldValue::boolean(true)},
-                          {"flow_override", FieldValue::table(arguments({{"rate", word("10/60s")}}))}}));
+  restart_with(
+      "q", {},
+      arguments({{"added_retries", FieldValue::table(arguments({{"min", FieldValue::int64(5)}}))},
+                 {"job_override", FieldValue::boolean(true)},
+                 {"flow_override", FieldValue::table(arguments({{"rate", word("10/60s")}}))}}));
   EXPECT_TRUE(management().queues->find("/", "q")->retry_enabled);
   EXPECT_TRUE(flow_of("q").find("rate"));
 }
 
 TEST_F(Migration, APolicyLosesAnAgeThatHadNoEffectAndStillRules) {
   for (const char* age : {"a week", "7d"}) {
-    restart_with({{put(PolicyInfo{"/", "old", ".*", "all", 0, arguments({{"max-age", word(age)}})})}, {}});
+    restart_with(
+        {{put(PolicyInfo{"/", "old", ".*", "all", 0, arguments({{"max-age", word(age)}})})}, {}});
     ASSERT_TRUE(declare(queue("q")));
     EXPECT_EQ(management().queues->find("/", "q")->policy, "old");
     EXPECT_THAT(stored().at(definition::policy_key("/", "old", false)),
@@ -213,14 +227,16 @@ TEST_F(Migration, ARuleTakesThePlaceOfItsPolicy) {
 }
 
 TEST_F(Migration, ARulesPolicyStaysIfItsExchangeLeadsFurther) {
-  ASSERT_TRUE(declare(queue("copy")) && declare_exchange(exchange("tarry.dead-letters.dead", "fanout")));
+  ASSERT_TRUE(declare(queue("copy")) &&
+              declare_exchange(exchange("tarry.dead-letters.dead", "fanout")));
   ASSERT_TRUE(bind({"tarry.dead-letters.dead", "copy", "", true, {}}));
   restart_with_rule_policy();
   EXPECT_TRUE(has_rule_policy());
 }
 
 TEST_F(Migration, ARulesPolicyStaysIfAWeakerOneWouldTakeOver) {
-  put_policy({"/", "short", ".*", "queues", -2'000'000, arguments({{"max-length", FieldValue::int64(1)}})});
+  put_policy({"/", "short", ".*", "queues", -2'000'000,
+              arguments({{"max-length", FieldValue::int64(1)}})});
   restart_with_rule_policy();
   EXPECT_EQ(management().queues->find("/", "q")->policy, "tarry.rule.r");
 }

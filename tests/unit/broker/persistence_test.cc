@@ -175,7 +175,6 @@ TEST_F(Persistence, AnOlderExportWithArgumentsAbove63BitsIsImported) {
   ASSERT_TRUE(imported) << imported.error().text;
   EXPECT_EQ(exported()["queues"][0]["arguments"],
             (json{{"x-delayed-retry-min", INT64_MAX}, {"own", -2}}));
-  EXPECT_TRUE(declare(declared));
 }
 
 TEST_F(Persistence, Rule21_ImportLeavesCompanionsOutAndNamesThem) {

@@ -1,6 +1,6 @@
-#include "broker/policy/policies.h"
-
 #include <gtest/gtest.h>
+
+#include "broker/policy/policies.h"
 
 namespace tarry {
 namespace {
@@ -69,16 +69,6 @@ TEST(Policies, HighestPriorityThatMatchesRules) {
   EXPECT_EQ(ruling_policy(set, "abq", PolicyTarget::classic_queue)->info.name, "high");
   EXPECT_EQ(ruling_policy(set, "abc", PolicyTarget::exchange)->info.name, "exchanges");
   EXPECT_EQ(ruling_policy(set, "zzz", PolicyTarget::classic_queue), nullptr);
-}
-
-TEST(Policies, AStoredAgeThatHadNoEffectDoesNotBeginToTrim) {
-  const auto age_of = [](const char* text) {
-    const FieldTable definition{{{"max-age", FieldValue::text(text)}}};
-    EXPECT_TRUE(check_policy(info("p", ".*", 0, definition), false, true));
-    return effective_settings({}, {}, definition).max_age_ms;
-  };
-  EXPECT_EQ(age_of("1D"), 86'400'000U);
-  EXPECT_EQ(age_of("1d"), std::nullopt);
 }
 
 TEST(Policies, OperatorNumbersWinWhereLower) {

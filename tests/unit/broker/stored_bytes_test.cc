@@ -1,5 +1,6 @@
 // The bytes of each kind of definition, with all optional fields and with none. stored_bytes.txt
-// has what released versions write, so add lines to it but change none.
+// has what released versions write, so delete no line. Those that begin with "older-" are only
+// read.
 #include <fmt/format.h>
 
 #include <fstream>
@@ -8,6 +9,8 @@
 
 #include "broker/stored/definition_codec.h"
 #include "support/source_tree.h"
+#include "tarrymq/io/uri.h"
+#include "tarrymq/runtime/text.h"
 #include "unit/broker/broker_fixture.h"
 
 namespace tarry::definition {
@@ -311,7 +314,15 @@ class StoredBytes : public BrokerTest {
 TEST_F(StoredBytes, AreThoseOfTheReleases) {
   std::map<std::string, std::string> released;
   std::ifstream file(test::source_path("tests/unit/broker/stored_bytes.txt"));
-  for (std::string line; std::getline(file, line);) released[line.substr(0, line.find(' '))] = line;
+  for (std::string line; std::getline(file, line);) {
+    const auto words = split(line, " ");
+    if (!line.starts_with("older-")) {
+      released[std::string(words[0])] = line;
+      continue;
+    }
+    const Sample older{line, *percent_decode(words[1], false), *percent_decode(words[2], false)};
+    EXPECT_EQ(refusal(older, *open_value(older.value)), "") << words[0];
+  }
   EXPECT_EQ(released.size(), samples_.size());
   for (const auto& [name, key, value] : samples_)
     EXPECT_EQ(name + " " + printable_bytes(key) + " " + printable_bytes(value), released[name]);
@@ -358,10 +369,10 @@ TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
       if (!refusal(sample, whole).empty()) refused.insert(path);
     });
   }
-  EXPECT_EQ(refused, (std::set<std::string>{
-                         "added_retries.type", "bindings", "except", "flow", "flow_override",
-                         "last_result", "link.old_bindings", "rate", "replay.from", "replay.to",
-                         "retry_override.type", "settings.type", "state", "tags"}));
+  EXPECT_EQ(refused,
+            (std::set<std::string>{"bindings", "except", "flow", "flow_override", "last_result",
+                                   "link.old_bindings", "rate", "replay.from", "replay.to",
+                                   "retry_override.type", "settings.type", "state", "tags"}));
 }
 
 TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {

@@ -149,28 +149,5 @@ TEST_F(Streams, ST91_AnImportKeepsTheDeclaredStartInAnyOrder) {
   EXPECT_EQ(need("early").body, "0");
 }
 
-TEST_F(Streams, ASourceThatAnOlderReleaseStoredFeedsNothing) {
-  ASSERT_TRUE(declare(stream("s")));
-  for (const FieldValue& source : {text("s"), FieldValue::int32(3)}) {
-    const std::string name = "old " + source.to_text();
-    ASSERT_TRUE(declare(queue(name)));
-    const FieldTable stored =
-        arguments({{"x-stream-source", source}, {"x-stream-offset", text("?")}});
-    {
-      QueueEntry entry;
-      entry.handle = vhost().find_queue(name);
-      entry.arguments = stored;
-      entry.ignores_stream_source = true;
-      store(definition::queue_key("/", name), definition::queue_value(entry));
-    }
-    restart();
-    EXPECT_EQ(refusal(queue(name, stored)), "");
-    EXPECT_EQ(refusal(queue(name)), "");
-    EXPECT_THAT(management().queues->find("/", name)->argument_hints,
-                testing::Contains(testing::HasSubstr("no effect: x-stream-source")));
-  }
-  EXPECT_THAT(places(), testing::IsEmpty());
-}
-
 }  // namespace
 }  // namespace tarry

@@ -100,7 +100,7 @@ TEST_F(ClusterChecklist, Row08_RecoverSaysHowFarTheDataGoesAndNeedsConsent) {
   sim.start("c");
   sim.run(7000);
   EXPECT_THAT(recover("c", false), HasSubstr("conflict: A recovery would make c the only node"));
-  EXPECT_THAT(recover("c", false), HasSubstr("up to about 2027-01-15 08:00:20 UTC"));
+  EXPECT_THAT(recover("c", false), HasSubstr("up to about 2027-01-15T08:00:20Z"));
   EXPECT_EQ(sim.in_sync(), "ab");
   sim.accepts_loss = true;
   EXPECT_THAT(recover("c", true), HasSubstr("done: Node c is now the only node in sync"));

@@ -52,7 +52,7 @@ TEST_F(ClusterUpgrade, TheTimeSinceTheLastNodeWasUpgradedOutlastsAChangeOfLeader
 }
 
 TEST_F(ClusterUpgrade, AFormatThatIsTooOldRisesOnlyAfterAllNodesHaveStopped) {
-  form(sim, "a");
+  form();
   const auto upgrade = [&](const char* name) {
     sim[name].options.format_min = 5;
     sim[name].options.format_max = 6;

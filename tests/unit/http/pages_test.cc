@@ -1,10 +1,9 @@
-#include "http/node/assets.h"
-
 #include <gtest/gtest.h>
 
 #include <set>
 
 #include "fake_management.h"
+#include "http/node/assets.h"
 #include "monitored_server.h"
 #include "tarrymq/http/management_server.h"
 #include "test_client.h"

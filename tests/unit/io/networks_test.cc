@@ -1,7 +1,6 @@
-#include "tarrymq/io/networks.h"
-
 #include <gtest/gtest.h>
 
+#include "tarrymq/io/networks.h"
 #include "tarrymq/io/socket_address.h"
 
 namespace tarry {
@@ -44,9 +43,10 @@ TEST(Networks, AListHasCommasAndBlanks) {
 
 TEST(Networks, WhatIsNoneIsNamed) {
   for (const char* bad : {"example.org", "10.0.0", "10.0.0.0/33", "10.0.0.0/", "10.0.0.0/-1",
-                          "::1/129", "10.0.0.0/8,,::1", ",", "10.0.0.0/8x", "1.2.3.4.5"}) {
+                          "::1/129", "10.0.0.0/8x", "1.2.3.4.5"}) {
     EXPECT_FALSE(Networks::parse(bad).has_value()) << bad;
   }
+  EXPECT_TRUE(Networks::parse("10.0.0.0/8,,::1,").has_value());
   EXPECT_EQ(Networks::parse("::1,10.0.0.0/33").error(),
             "'10.0.0.0/33': the prefix length must be from 0 to 32");
 }

@@ -1,5 +1,3 @@
-#include "main/service_manager.h"
-
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <sys/socket.h>
@@ -9,6 +7,8 @@
 #include <cstdlib>
 #include <cstring>
 #include <filesystem>
+
+#include "main/service_manager.h"
 
 namespace tarry {
 namespace {

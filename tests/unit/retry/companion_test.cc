@@ -1,5 +1,3 @@
-#include "tarrymq/retry/companion.h"
-
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -9,6 +7,7 @@
 
 #include "storage/due/due_store.h"
 #include "support/manual_clock.h"
+#include "tarrymq/retry/companion.h"
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {

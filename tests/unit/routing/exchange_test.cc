@@ -1,10 +1,9 @@
-#include "tarrymq/routing/exchange.h"
-
 #include <gtest/gtest.h>
 
 #include <algorithm>
 #include <thread>
 
+#include "tarrymq/routing/exchange.h"
 #include "unit/amqp/amqp_support.h"
 #include "unit/routing/routing_support.h"
 

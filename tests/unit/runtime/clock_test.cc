@@ -1,8 +1,7 @@
-#include "tarrymq/runtime/clock.h"
-
 #include <gtest/gtest.h>
 
 #include "support/manual_clock.h"
+#include "tarrymq/runtime/clock.h"
 
 namespace tarry {
 namespace {

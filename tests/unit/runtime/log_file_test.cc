@@ -1,5 +1,3 @@
-#include "tarrymq/runtime/log.h"
-
 #include <gtest/gtest.h>
 #include <unistd.h>
 
@@ -9,6 +7,7 @@
 #include <regex>
 
 #include "support/source_tree.h"
+#include "tarrymq/runtime/log.h"
 
 namespace tarry {
 namespace {

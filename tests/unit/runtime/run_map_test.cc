@@ -1,9 +1,9 @@
-#include "tarrymq/runtime/run_map.h"
-
 #include <gtest/gtest.h>
 
 #include <map>
 #include <random>
+
+#include "tarrymq/runtime/run_map.h"
 
 namespace tarry {
 namespace {

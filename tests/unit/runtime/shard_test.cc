@@ -1,11 +1,8 @@
-#include "tarrymq/runtime/shard.h"
-
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <boost/asio/io_context.hpp>
 #include <boost/asio/post.hpp>
-
-#include <atomic>
 #include <future>
 #include <optional>
 #include <string>
@@ -14,6 +11,7 @@
 
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_handler.h"
 #include "tarrymq/runtime/slices.h"
 

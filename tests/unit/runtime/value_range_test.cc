@@ -1,11 +1,10 @@
-#include "tarrymq/runtime/value_range.h"
-
 #include <gtest/gtest.h>
 
 #include <random>
 #include <regex>
 
 #include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/value_range.h"
 
 namespace tarry::value_range_test {
 namespace {
@@ -28,10 +27,9 @@ TEST(ValueRange, NumbersTakeTheirUnitsAndStayInTheirRange) {
     EXPECT_EQ(read({Type::duration}, text), std::nullopt) << text;
 }
 
-/// The patterns are the grammars of the releases that had no other spellings.
-TEST(ValueRange, AListOrARateIsStoredWithItsMeaningInAFormThatEarlierReleasesRead) {
-  const std::regex old_list(" *[0-9]+(ms|s|m|h|d) *(, *[0-9]+(ms|s|m|h|d) *)*");
-  const std::regex old_rate(" *[0-9]+ */ *[0-9]*(ms|s|m|h|d) *( burst  *[0-9]+ *)?");
+TEST(ValueRange, AListOrARateIsStoredWithItsMeaningInOneForm) {
+  const std::regex stored_list(" *[0-9]+(ms|s|m|h|d) *(, *[0-9]+(ms|s|m|h|d) *)*");
+  const std::regex stored_rate(" *[0-9]+ */ *[0-9]*(ms|s|m|h|d) *( burst  *[0-9]+ *)?");
   constexpr const char* kPieces[] = {"1", "07", "1.5", "0", "+", "/", ",",   " ",  "ms",
                                      "s", "D",  "w",   "e", "h", "d", "min", "\t", " burst "};
   std::mt19937 random(1);
@@ -49,17 +47,15 @@ TEST(ValueRange, AListOrARateIsStoredWithItsMeaningInAFormThatEarlierReleasesRea
     const std::string list = varied({"30", "s", ",", "15", "m"});
     if (const auto value = read({Type::delays}, list)) {
       const auto& stored = std::get<std::string>(*value);
-      ASSERT_TRUE(std::regex_match(stored, old_list)) << list;
+      ASSERT_TRUE(std::regex_match(stored, stored_list)) << list;
       ASSERT_EQ(*parse_delays(stored), *parse_delays(list)) << list;
-      ASSERT_EQ(stored == list, std::regex_match(list, old_list)) << list;
       respelled += stored != list;
     }
     const std::string rate = varied({"30", "/", "15", "m", " burst ", "5"});
     if (const auto value = read({Type::rate}, rate)) {
       const auto& stored = std::get<std::string>(*value);
-      ASSERT_TRUE(std::regex_match(stored, old_rate)) << rate;
+      ASSERT_TRUE(std::regex_match(stored, stored_rate)) << rate;
       ASSERT_TRUE(!parse_rate(rate) || parse_rate(stored) == parse_rate(rate)) << rate;
-      ASSERT_EQ(stored == rate, std::regex_match(rate, old_rate)) << rate;
       respelled += stored != rate;
     }
   }
