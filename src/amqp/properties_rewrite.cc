@@ -1,7 +1,6 @@
-#include "tarrymq/amqp/properties.h"
-
 #include "amqp/append_be.h"
 #include "tarrymq/amqp/method_writer.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_writer.h"
 #include "tarrymq/runtime/invariant.h"

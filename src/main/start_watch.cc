@@ -1,10 +1,10 @@
 #include "main/start_watch.h"
 
+#include <pthread.h>
 #include <signal.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
-#include <pthread.h>
-#include <sys/resource.h>
 #include <chrono>
 #include <system_error>
 #include <utility>

@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "perf/wire.h"
-
 #include "tarrymq/io/socket_address.h"
 #include "tarrymq/runtime/printable.h"
 

@@ -7,6 +7,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "tarrymq/broker/management/records.h"
 #include "tarrymq/monitor/incident.h"
 #include "tarrymq/runtime/fair_share.h"
 

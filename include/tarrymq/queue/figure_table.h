@@ -309,7 +309,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .help = "Messages rejected by consumers",
      .message_stat = "reject",
      .metric = "rejected_total"},
-    // These three tell whether a queue needs action (http/watch/queue_watch.h).
+    // These three tell whether a queue needs action (monitor/queue_watch.h).
     {.figure = Figure::failed,
      .kind = FigureKind::counter,
      .help = "Deliveries that a worker has asked to retry, or has held beyond their deadline"},

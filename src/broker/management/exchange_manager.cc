@@ -1,3 +1,7 @@
+#include <absl/strings/ascii.h>
+#include <fmt/core.h>
+#include <openssl/evp.h>
+
 #include <algorithm>
 #include <cstddef>
 #include <cstdint>
@@ -10,10 +14,6 @@
 #include <string>
 #include <string_view>
 #include <vector>
-
-#include <absl/strings/ascii.h>
-#include <fmt/core.h>
-#include <openssl/evp.h>
 
 #include "broker/core.h"
 #include "broker/management/http_message.h"

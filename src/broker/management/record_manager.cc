@@ -1,4 +1,4 @@
-// Stores the records of the timeline (http/README.md "The timeline").
+// Stores the records of the timeline (monitor/README.md "The timeline").
 #include "broker/management/managers.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/management/records.h"

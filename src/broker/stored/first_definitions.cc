@@ -1,11 +1,10 @@
-#include "broker/stored/recovery.h"
-
 #include <utility>
 
 #include "broker/auth/access.h"
 #include "broker/auth/passwords.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/migrate.h"
+#include "broker/stored/recovery.h"
 
 namespace tarry {
 

@@ -12,7 +12,7 @@ namespace tarry {
 struct Core;
 
 /// An x-delayed-message exchange has a queue of its own, where messages wait for their x-delay
-/// (queue/retries/delayed_exchange.h). It is made with the exchange, in the same batch, and ends
+/// (queue/retries/waiting_messages.h). It is made with the exchange, in the same batch, and ends
 /// after it. Clients can neither declare nor use it.
 inline constexpr std::string_view kHoldingPrefix = "amq.delayed-";
 inline constexpr size_t kDelayedExchangeNameBytesMax = 255 - kHoldingPrefix.size();

@@ -2,15 +2,14 @@
 
 #include <algorithm>
 #include <array>
+#include <boost/intrusive/list.hpp>
+#include <boost/intrusive/set.hpp>
 #include <cstdint>
 #include <map>
 #include <optional>
 #include <tuple>
 #include <unordered_map>
 #include <utility>
-
-#include <boost/intrusive/list.hpp>
-#include <boost/intrusive/set.hpp>
 
 #include "tarrymq/runtime/sparse_map.h"
 #include "tarrymq/storage/record.h"

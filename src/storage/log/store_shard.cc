@@ -1,10 +1,9 @@
-#include "storage/log/store_shard_impl.h"
-
 #include <algorithm>
 #include <bit>
 #include <utility>
 
 #include "storage/log/log_state.h"
+#include "storage/log/store_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
 namespace tarry {
