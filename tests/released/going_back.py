@@ -52,6 +52,7 @@ def test_a_backlog_that_0_21_would_lose_is_an_obstacle_until_it_is_consumed(
         channel.basic_publish("", "q", b"backlog", pika.BasicProperties(delivery_mode=delivery_mode))
         broker.api(path, change, "PUT")
         until(lambda: going_back(broker.data, "0.21").returncode == 1, "the check fails")
+        assert going_back(broker.data, "0.21").stdout.startswith("queue 'q' in vhost '/': ")
         assert going_back(broker.data, "0.22").returncode == 0
         assert channel.basic_get("q", auto_ack=True)[2] == b"backlog"
     until(lambda: going_back(broker.data, "0.21").returncode == 0, "nothing stands in the way")

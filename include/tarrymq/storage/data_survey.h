@@ -1,5 +1,7 @@
 #pragma once
 
+#include <cstdint>
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -11,7 +13,7 @@ namespace tarry {
 /// The parts of a data directory that decide its format.
 struct DataSurvey {
   std::vector<std::pair<std::string, std::string>> definitions;  // keys and values, in key order
-  bool keeps_transient_backlog = false;  // A queue has the note of format 16 for that.
+  std::set<uint64_t> with_transient_backlog;  // the ids of queues with the note of format 16
 };
 
 /// Reads the definitions and all ack logs. It blocks, changes no file and takes no lock, so a

@@ -1,11 +1,14 @@
 #include "tarrymq/broker/going_back.h"
 
 #include <algorithm>
+#include <map>
 
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/stored_ttls.h"
+#include "broker/wording.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/printable.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
 #include "tarrymq/runtime/whole_number.h"
 
@@ -21,12 +24,34 @@ std::optional<uint32_t> minor_number(std::string_view version) {
 /// Returns the newest format that a version reads as this one writes it, or 0 if there is none.
 uint32_t format_of_version(uint32_t minor) { return minor >= 22 ? 16 : minor == 21 ? 15 : 0; }
 
-bool spares_a_backlog(const std::pair<std::string, std::string>& stored) {
-  const auto read = definition::decode(stored.first, stored.second);
-  if (!read || read->key.kind != definition::Kind::parameter) return false;
-  const auto parameter = definition::object_from<ParameterInfo>(read->key.parts, read->table);
-  const auto ttls = StoredTtls::parse(parameter.value_json);
-  return parameter.component == StoredTtls::kComponent && ttls && !ttls->earlier.empty();
+/// Returns a line for each queue whose backlog only format 16 protects.
+std::string protected_backlogs(const DataSurvey& data) {
+  std::set<uint64_t> ids = data.with_transient_backlog;
+  std::map<uint64_t, std::string> names;
+  for (const auto& [key, value] : data.definitions) {
+    const auto read = definition::decode(key, value);
+    if (!read) continue;
+    const auto& parts = read->key.parts;
+    if (read->key.kind == definition::Kind::queue) {
+      const auto queue = definition::object_from<definition::StoredQueue>(parts, read->table);
+      names[queue.id.value] = queue_named(queue.declare.name, parts[0]);
+    } else if (read->key.kind == definition::Kind::parameter &&
+               parts[0] == StoredTtls::kComponent) {
+      const auto parameter = definition::object_from<ParameterInfo>(parts, read->table);
+      const auto ttls = StoredTtls::parse(parameter.value_json);
+      if (ttls && !ttls->earlier.empty()) ids.insert(whole_number<uint64_t>(parts[2]).value_or(0));
+    }
+  }
+  std::string lines;
+  for (const auto& [id, name] : names) {
+    if (!ids.contains(id)) continue;
+    add_listed(lines,
+               printable(name) +
+                   ": the older version would drop its transient messages, or apply a "
+                   "newer TTL to its backlog. Let consumers empty it, and check again.",
+               "\n");
+  }
+  return lines;
 }
 
 }  // namespace going_back
@@ -40,10 +65,8 @@ Result<std::string, std::string> obstacle_to_going_back(std::string_view version
     return {kAsError,
             fmt::format("expected a version up to {}, got '{}'", kVersion, printable(version))};
   }
-  const bool protects_backlog =
-      data.keeps_transient_backlog || std::ranges::any_of(data.definitions, spares_a_backlog);
-  const uint32_t format = std::max(cluster_format, protects_backlog ? 16U : 15U);
-  if (format <= format_of_version(*minor)) return {kAsValue, ""};
+  const uint32_t format = std::max(cluster_format, 15U), known = format_of_version(*minor);
+  if (format <= known) return {kAsValue, known < 16 ? protected_backlogs(data) : ""};
   return {kAsValue, fmt::format("Version 0.{} cannot use this data, which has the format {}. To go "
                                 "back, restore the backup from before the upgrade.",
                                 *minor, format)};

@@ -32,7 +32,7 @@ Result<DataSurvey, std::string> survey_data(const std::string& data_dir) {
       log.lane = static_cast<uint8_t>(std::strtoul(lane.c_str(), nullptr, 10));
       for (const InspectedSegment& one : inspect_log(files, prefix + lane, log, Inspect::events)) {
         if (!one.error.empty()) return one.error;
-        if (one.has_kept) survey.keeps_transient_backlog = true;
+        if (one.has_kept) survey.with_transient_backlog.insert(log.queue_id);
       }
     }
   }
