@@ -109,6 +109,7 @@ def queues(world):
     counted(world, "work", "messages", 0)
     world.run("publish", "nowhere", "x", status=REFUSED)
     world.run("declare_exchange", "topic", "news")
+    check("no queue 'absent'" in world.run("bind", "news", "absent", "a", status=NOT_FOUND)[1], "the vhost is blamed")
     world.run("bind", "news", "work", "a.#")
     check(any(b["source"] == "news" for b in world.json("list_bindings")), "bound")
     world.run("unbind", "news", "work", "a.#")

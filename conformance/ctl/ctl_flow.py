@@ -121,7 +121,8 @@ def mistakes_are_named(rig: Rig) -> None:
     rig.run("declare_queue", "plain")
     for status, line, word in (
             (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate=", "empty"),
-            (REFUSED, "flow_set plain --rate-limit fast", "fast"), (REFUSED, "flow_set plain --group-limit 1", "group-by"),
+            (REFUSED, "flow_set plain --rate-limit fast", "fast"),
+            (REFUSED, "flow_set plain --group-limit 1", "group-by"),
             (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),
             (REFUSED, "list_groups plain", "group"), (USAGE, "list_groups plain --state haltd", "'halted'"),
             (USAGE, "pause_queue plain --for 30", "unit"),

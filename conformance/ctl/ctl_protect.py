@@ -6,7 +6,7 @@ from urllib.parse import quote
 
 import pika
 import pytest
-from ctl_rig import FORBIDDEN, REFUSED, Rig, contains
+from ctl_rig import FORBIDDEN, REFUSED, USAGE, Rig, contains
 from harness import until
 from harness.client import Client
 
@@ -182,6 +182,7 @@ def test_the_summary_and_the_list_name_a_maximum_age(rig):
 
 def test_off_takes_each_name_of_an_option(rig):
     contains(rig.run("protect", "^a$", "--rate-limit", "5/s", "--limit", "3")[0], "limited to 5/s")
+    contains(rig.run("protect", "^a$", "--rate", "5/s", status=USAGE)[1], "did you mean '--rate-limit'")
     changes = rig.json("protect", "^a$", "--off", "rate-limit,limit")["changes"]
     assert sorted(line.split(":")[0] for line in changes) == ["limit", "rate"]
 

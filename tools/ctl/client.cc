@@ -73,6 +73,11 @@ std::string missing_thing(const std::string& path) {
     parts.push_back(tarry::percent_decode(part, false).value_or(""));
   if (parts.size() < 3 || parts[0] != "api") return "not found: " + path;
   const std::string& kind = parts[1];
+  if (kind == "bindings" && parts.size() >= 7) {  // /api/bindings/VHOST/e/SOURCE/q/DESTINATION
+    return "no exchange '" + parts[4] + (parts.size() > 7 ? "', no " : "' or no ") +
+           (parts[5] == "q" ? "queue '" : "exchange '") + parts[6] +
+           (parts.size() > 7 ? "' or no such binding" : "'") + " in vhost '" + parts[2] + "'";
+  }
   for (const auto& [list, thing] :
        {std::pair{"queues", "queue"}, std::pair{"exchanges", "exchange"},
         std::pair{"policies", "policy"}, std::pair{"operator-policies", "operator policy"},

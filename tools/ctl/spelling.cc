@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <tuple>
 #include <utility>
 
 #include "tarrymq/runtime/edit_distance.h"
@@ -31,13 +32,14 @@ std::string nearest_name(const std::string& typed, const std::vector<std::string
   constexpr size_t kAbbreviationRank = 3;
   const std::string word = folded(typed);
   std::string nearest;
-  std::pair best{SIZE_MAX, SIZE_MAX};
+  std::tuple best{SIZE_MAX, true, SIZE_MAX};
   for (const std::string& name : known) {
     const std::string candidate = folded(name);
     const size_t edits = tarry::edit_distance(word, candidate);
     const bool is_short = abbreviates(word, candidate, edits);
     if (!is_short && edits > std::max(word.size(), candidate.size()) / 3) continue;
-    const std::pair rank{is_short ? std::min(edits, kAbbreviationRank) : edits, edits};
+    const std::tuple rank{is_short ? std::min(edits, kAbbreviationRank) : edits,
+                          is_short && !candidate.starts_with(word), edits};
     if (rank < best) {
       nearest = name;
       best = rank;
