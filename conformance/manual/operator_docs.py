@@ -48,6 +48,7 @@ OTHER_NAMES = {
     "server_name_indication", "uri_path", "verify_none", "basic_nack", "basic_publish", "test_orders", "to_s",
 }
 ETCD_FLAGS = {"--config-file", "--trusted-ca-file"}
+REMOVED_FLAGS = {"--delayed-retry-min", "--delivery-limit"}   # An upgrade step names them.
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
 tarrymqctl add_shovel t --src-queue b --dest-exchange amq.direct --dest-exchange-key c
 tarrymqctl add_federation_upstream u amqp://guest:guest@127.0.0.1:5672 --queue orders
@@ -165,7 +166,8 @@ def flags_exist(site: Site) -> None:
     helps = site.shell("\n".join(call + " --help" for call in calls) + "\ntarrymqctl help")
     ours = "\n".join(piece for piece in CODE if piece.startswith(("--", "tarrymq")))
     flag = r"(?<![\w-])--[a-z][a-z-]*"
-    require_known("unknown flags", set(re.findall(flag, ours)), set(re.findall(flag, helps)) | ETCD_FLAGS)
+    require_known("unknown flags", set(re.findall(flag, ours)) - REMOVED_FLAGS,
+                  set(re.findall(flag, helps)) | ETCD_FLAGS)
 
 
 def settings_and_fields_exist(site: Site) -> None:

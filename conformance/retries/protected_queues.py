@@ -177,7 +177,8 @@ def test_f4_a_retry_loop_of_the_program_goes_on(site, keyed):
 def test_f4_what_no_stronger_rule_names_comes_from_protect(site):
     site.declare("q")
     site.protect("--framework", "celery", "--limit", "7")
-    assert site.run("retry_rule_set", "later", "^q", "--rate-limit", "9/s", "--min", "2s", "--breaker-failures", "3")[1] == ""
+    assert site.run("retry_rule_set", "later", "^q", "--rate-limit", "9/s", "--min", "2s",
+                    "--breaker-failures", "3")[1] == ""
     flow, retry = site.effective("q"), site.effective("q", "retry")
     assert (flow["rate"], flow["breaker_failures"], flow["breaker_by"]) == ("9/s", 3, "header:task")
     assert flow["job_due_by"] == "header:eta" and flow["retry_rejected"] and flow["isolate_suspects"]
@@ -223,7 +224,8 @@ def test_f4_whatever_takes_a_setting_away_says_so(site):
     contains(site.run("retry_set", "q", "--type", "disabled")[1], "has lost breaker_failures")
     site.run("retry_set", "q", "--max-age", "9d")
     contains(site.run("retry_clear", "q")[1], "has lost max_age")
-    contains(site.run("flow_set", "q", "--rate-limit", "1/s", "--isolate-suspects=false")[1], "has lost isolate_suspects")
+    contains(site.run("flow_set", "q", "--rate-limit", "1/s", "--isolate-suspects=false")[1],
+             "has lost isolate_suspects")
     contains(site.run("flow_clear", "q")[1], "has lost rate")
     contains(site.run("protect", ".*", "--off", "deadline", "--dry-run")[0], "q: It loses job_deadline.")
 

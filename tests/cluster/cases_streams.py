@@ -5,7 +5,7 @@ from cases_disks import rot
 from cluster_rig import Cluster
 from harness import check, parameter
 from harness.stream_ledger import LARGE_MESSAGE_BYTES, StreamLedger
-from harness.streams import Reader, Writer, arguments, numbered, numbers, offsets, path, stands_at
+from harness.streams import Reader, Writer, numbered, numbers, offsets, path, stands_at
 from servers import Node
 from steps import check_that_it_waits, recover
 

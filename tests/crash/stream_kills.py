@@ -114,8 +114,10 @@ def change_at_random(broker: Broker, chance: random.Random) -> None:
           ("PUT", path(queue), {"durable": queue == "p", "arguments": fed}),
           ("POST", "bindings/%2F/e/amq.fanout/q/" + stream, {})] * 2,
         ("DELETE", path(chance.choice([stream, queue])), None), ("DELETE", path(queue, "contents"), None),
-        ("PUT", path(stream, "reader", name=name), {"offset": point}), ("DELETE", path(stream, "reader", name=name), None),
-        ("PUT", path(stream, "feed", queue=queue), {"offset": point}), ("POST", path(stream, "trim"), {"before": point}),
+        ("PUT", path(stream, "reader", name=name), {"offset": point}),
+        ("DELETE", path(stream, "reader", name=name), None),
+        ("PUT", path(stream, "feed", queue=queue), {"offset": point}),
+        ("POST", path(stream, "trim"), {"before": point}),
         ("POST", path(stream, "stream"), {"offset": point, "count": 20}), ("GET", path(stream), None),
         ("POST", path(stream, "replay"), {"from": point, "target": chance.choice("pqst"), "rate": 5000}),
         ("POST", path(stream, "replay"), {"from": point, "exchange": "amq.fanout"})])
