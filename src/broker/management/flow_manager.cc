@@ -78,12 +78,11 @@ class FlowManager final : public FlowOperations {
   }
 
   void put_override(QueueRequest of, FlowValues changes, Answer<void> answer) override {
-    change(std::move(of), std::move(answer),
-           [this, changes](QueueEntry& entry, DefinitionBatch& batch) {
-             const auto valid = check_flow_override(entry, changes);
-             if (valid) set_flow_override(entry, changes, batch);
-             return valid;
-           });
+    change(std::move(of), std::move(answer), [changes](QueueEntry& entry, DefinitionBatch& batch) {
+      const auto valid = check_flow_override(entry, changes);
+      if (valid) set_flow_override(entry, changes, batch);
+      return valid;
+    });
   }
 
   void put_pause(QueueRequest of, std::optional<Pause> pause, Answer<void> answer) override {
@@ -122,7 +121,7 @@ class FlowManager final : public FlowOperations {
   void put_exception(QueueRequest of, std::string key, GroupException exception,
                      Answer<void> answer) override {
     change(std::move(of), std::move(answer),
-           [this, key, exception](QueueEntry& entry, DefinitionBatch& batch) {
+           [key, exception](QueueEntry& entry, DefinitionBatch& batch) {
              const auto valid = check_has_groups(entry);
              return valid ? set_exceptions(entry, {{key, exception}}, batch) : valid;
            });

@@ -103,7 +103,9 @@ void DueIndexImpl::scan_held(DueKey from, size_t skip, size_t count, Scanned don
       const auto& erasing = (*self)->erasing_;
       std::erase_if(held,
                     [&](const DueItem& item) { return erasing.contains(item.key().sequence); });
-      held.erase(std::ranges::unique(held, {}, &DueItem::key).begin(), held.end());
+      held.erase(std::unique(held.begin(), held.end(),
+                             [](const DueItem& a, const DueItem& b) { return a.key() == b.key(); }),
+                 held.end());
       if (held.size() > most) held.resize(most);
       done(found_in(held, skip, count), good);
     });
