@@ -79,7 +79,7 @@ class FlowManager final : public FlowOperations {
 
   void put_override(QueueRequest of, FlowValues changes, Answer<void> answer) override {
     change(std::move(of), std::move(answer), [changes](QueueEntry& entry, DefinitionBatch& batch) {
-      const auto valid = check_flow_override(entry, changes);
+      auto valid = check_flow_override(entry, changes);
       if (valid) set_flow_override(entry, changes, batch);
       return valid;
     });
