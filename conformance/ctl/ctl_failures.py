@@ -174,7 +174,7 @@ def actions_take_ids_a_filter_or_all(shop: Shop) -> None:
 
 
 def the_older_commands_take_the_filter(shop: Shop) -> None:
-    for words, count in (("--error", "503", "--queue", "pay"), 1), (("--error", "503", "--from", "mail"), 0):
+    for words, count in (("--error", "503", "--queue", "pay"), 1), (("--error", "503", "--queue", "mail"), 0):
         check(shop.json("redrive", "dead", *words, "--dry-run")["matched"] == count, words)
     shop.run("drop_messages", "--error", "--dry-run", status=USAGE)
     shop.run("redrive", "dead", "--limit", "", status=USAGE)

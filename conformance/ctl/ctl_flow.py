@@ -120,7 +120,7 @@ def f24_an_open_breaker_is_shown_and_closed(rig: Rig) -> None:
 def mistakes_are_named(rig: Rig) -> None:
     rig.run("declare_queue", "plain")
     for status, line, word in (
-            (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate=", "empty"),
+            (USAGE, "flow_set plain", "flow_clear"), (USAGE, "flow_set plain --rate-limit=", "empty"),
             (REFUSED, "flow_set plain --rate-limit fast", "fast"),
             (REFUSED, "flow_set plain --group-limit 1", "group-by"),
             (NOT_FOUND, "flow absent", "absent"), (REFUSED, "pause_queue plain --for soon", "duration"),

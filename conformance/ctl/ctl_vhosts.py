@@ -144,7 +144,7 @@ def an_empty_or_second_value_is_an_error(site: Site) -> None:
     for words in spellings(["close_all_connections", "other"], "")[:-1] + [
             ["list_queues", "-p", ""], ["purge_queue", "--vhost=", "other", "other"], ["delete_vhost", ""],
             ["close_all_connections", "--vhost", ""], ["close_all_connections", "--of-user=", "why"],
-            ["clear_topic_permissions", "kim", "", "-p", "other"], ["redrive", "other", "--from", "", "-p", "other"]]:
+            ["clear_topic_permissions", "kim", "", "-p", "other"], ["redrive", "other", "--queue", "", "-p", "other"]]:
         check("must not be empty" in site.run(*words, status=USAGE)[1], words)
     site.run("-p", "chosen", "close_all_connections", "-p", "other", status=USAGE)
     check(all(map(is_open, site.connections.values())), "a connection was closed")

@@ -35,9 +35,9 @@ def test_the_list_of_libraries_is_current():
 
 def test_the_static_build_has_every_library_that_a_target_links():
     def named(*files):
-        target = r"\b(?!std::|tarry::)\w+::[\w-]+"   # zones.cmake also has some C++.
+        target = r"\b\w+::[\w-]+"
         return {name for file in files for name in re.findall(target, Path(ROOT, file).read_text())}
-    assert named("CMakeLists.txt", "tools/CMakeLists.txt", "cmake/zones.cmake") == named("cmake/static.cmake")
+    assert named("CMakeLists.txt", "tools/CMakeLists.txt") == named("cmake/static.cmake")
 
 
 def test_only_the_pinned_bytes_are_taken(tmp_path, monkeypatch):

@@ -470,7 +470,7 @@ def mistakes_change_nothing(s: Site) -> None:
     here, there = f"127.0.0.1:{s.broker.http}", f"127.0.0.1:{s.old.http}"
     mistakes: list[tuple[list[str], int, str]] = [
         ([], USAGE, "needs the old broker"), (["http://u:s3@" + there], USAGE, "must have the form"),
-        ([f"amqp://u:{PASSWORD}@127.0.0.1"], USAGE, "percent-encoded"), (["amqp://"], USAGE, "the form"),
+        ([f"amqp://u:{PASSWORD}@127.0.0.1"], USAGE, "%2F"), (["amqp://"], USAGE, "the form"),
         ([s.uri + "/a", "--vhost", "/"], USAGE, "another vhost"), ([s.uri, "--settle", "5"], USAGE, "expected"),
         ([s.uri, "--leave", "work"], USAGE, "KIND:NAME"),
         ([s.uri + "/absent"], NOT_FOUND, "no vhost 'absent'"),
