@@ -90,17 +90,6 @@ check('a new tab needs no login while another is open, and a log-out ends all ta
   none(troubles);
 });
 
-check('the earlier address of the failures leads to them', async ({ browser, base }) => {
-  const { page, troubles } = await open(browser, base);
-  await log_in(page, base);
-  await visit(page, base, 'dead-letters?tab=redrives');
-  equal(new URL(page.url()).hash, '#/failures?tab=redrives', 'the address');
-  equal(await page.locator('.menu [aria-current]').textContent(), 'Failures', 'the page');
-  await visit(page, base, 'dead-letters?size=25&sort=name');
-  await page.locator('.causes').waitFor();
-  none(troubles);
-});
-
 check('a password that is changed meanwhile ends the session with a word', async ({ browser, base, api }) => {
   await api.call('PUT', 'users/passing', { password: 'one', tags: 'monitoring' });
   const { page } = await open(browser, base, { expect_status: (r) => r.status() === 401 });

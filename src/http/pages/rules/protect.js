@@ -22,7 +22,7 @@ function Protect({ close, send, first }) {
       <${Choice} label="Framework" value=${framework} onChange=${choose} options=${[['', 'none'], ...first.frameworks.map((name) => [name, name])]} />
       ${plan && html`
         <p>This would ${plan.created ? 'create' : writes ? 'change' : 'change nothing in'} the retry rule <b class="name">${visible(plan.name)}</b>, with this result:</p>
-        ${paragraphs(plan.changes, 'mono')}${paragraphs(plan.conversion)}${paragraphs(plan.coverage)}${paragraphs(plan.warnings, 'caution')}
+        ${paragraphs(plan.changes, 'mono')}${paragraphs(plan.coverage)}${paragraphs(plan.warnings, 'caution')}
         <h3>Where the rule is in effect</h3>
         ${paragraphs([plan.summary.join(' ')])}
         ${plan.configuration_note && html`<h3>In the workers</h3><p>${plan.configuration_note}</p>`}
