@@ -7,9 +7,10 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pika
 import pytest
 
-from harness import Broker
+from harness import Broker, until
 from harness.broker import CTL
 
 pytestmark = pytest.mark.details
@@ -90,6 +91,82 @@ def test_a_converted_file_starts_the_broker(broker, encoding):
     ours.write_text(done.stdout)
     broker.flags[-1] = str(ours)
     assert broker.start().request("GET", "/api/vhosts/shop", login='admin:se#cr"et').status == 200
+
+
+def start_converted(broker, text):
+    ours = Path(broker.dir, "tarrymq.toml")
+    text += "\nlisteners.tcp.1 = 127.0.0.1:5672"
+    done = subprocess.run([CTL, "convert_config", "-"], input=text, capture_output=True, text=True, check=True)
+    assert "no equal" not in done.stdout
+    ours.write_text(done.stdout)
+    broker.flags = ["--config", str(ours)]
+    return broker.start()
+
+
+def channel_of(broker):
+    return pika.BlockingConnection(pika.URLParameters(broker.url)).channel()
+
+
+def declare(broker, name, arguments=None, **flags):
+    """Returns the reply code, which is 0 for a success."""
+    try:
+        channel_of(broker).queue_declare(name, arguments=arguments, **({"durable": True} | flags))
+    except pika.exceptions.ChannelClosedByBroker as refusal:
+        return refusal.reply_code
+    return 0
+
+
+def test_the_consumer_timeout_is_for_queues_that_have_none(broker):
+    start_converted(broker, "consumer_timeout = 300")
+    broker.api("policies/%2F/p", {"pattern": "^policy", "definition": {"consumer-timeout": 700_000}}, "PUT")
+    channel = channel_of(broker)
+    for name, arguments in ("plain", {}), ("argument", {"x-consumer-timeout": 600_000}), ("policy", {}):
+        assert declare(broker, name, arguments) == 0
+        channel.basic_publish("", name, b"job")
+    hung = {name: channel_of(broker) for name in ("argument", "policy", "plain")}
+    for name, worker in hung.items():
+        next(worker.consume(name))
+    until(lambda: broker.api("queues/%2F/plain")["messages_ready"] == 1, "the job should come back")
+    assert [broker.api("queues/%2F/" + name)["messages_unacknowledged"] for name in hung] == [1, 1, 0]
+
+
+def test_the_default_queue_type_is_for_vhosts_that_have_none(broker):
+    broker.start().api("vhosts/own", {"default_queue_type": "classic"}, "PUT")
+    assert declare(broker, "old") == 0 and broker.stop() == 0
+    start_converted(broker, "default_queue_type = quorum").api("vhosts/new", {}, "PUT")
+    assert {row["name"]: row["default_queue_type"] for row in broker.api("vhosts")} == {
+        "/": "quorum", "new": "quorum", "own": "classic"}
+    assert declare(broker, "old") == declare(broker, "q") == declare(broker, "q", {"x-queue-type": "quorum"}) == 0
+    assert declare(broker, "q", {"x-queue-type": "classic"}) == 406 and declare(broker, "brief", auto_delete=True) == 0
+    assert {row["name"]: row["type"] for row in broker.api("queues")} == {
+        "old": "classic", "q": "quorum", "brief": "classic"}
+
+
+def test_a_relaxed_check_lets_old_clients_declare_a_quorum_queue(broker):
+    start_converted(broker, "quorum_queue.property_equivalence.relaxed_checks_on_redeclaration = true")
+    limit, quorum = {"x-max-length": 5}, {"x-queue-type": "quorum"}
+    assert declare(broker, "q", quorum | limit | {"x-delivery-limit": 3}) == declare(broker, "classic") == 0
+    assert declare(broker, "q", limit) == declare(broker, "q", limit, durable=False, auto_delete=True) == 0
+    assert declare(broker, "q", limit | {"x-queue-type": "classic", "x-max-priority": 9}) == 0
+    for arguments in {}, {"x-max-length": 6}, limit | {"x-message-ttl": 1}, quorum | limit:
+        assert declare(broker, "q", arguments) == 406, arguments
+    assert declare(broker, "classic", quorum) == declare(broker, "classic", durable=False) == 406
+    assert broker.api("queues/%2F/q")["arguments"] == quorum | limit | {"x-delivery-limit": 3}
+
+
+@pytest.mark.parametrize("given, prefix", [("/admin/mq", "/admin/mq"), ("mq/", "/mq"), ("/api", "/api")])
+def test_everything_is_served_below_the_path_prefix_too(broker, given, prefix):
+    start_converted(broker, "management.path_prefix = " + given)
+    asset = re.search(r'src="(assets/[^"]+)"', str(broker.request("GET", prefix + "/").body))[1]
+    for path in "api/overview", "api/health/checks/is-in-service", "oauth/enabled", "metrics", asset:
+        assert broker.request("GET", f"{prefix}/{path}").status == broker.request("GET", "/" + path).status == 200
+    assert broker.request("PUT", prefix + "/api/queues/%2F/q", {}).status == 201
+    assert broker.request("GET", prefix + "/api/overview", login="guest:wrong").status == 401
+    assert broker.request("GET", prefix + "x/api/overview").status == 404
+    moved = broker.request("GET", prefix)
+    assert (moved.status, moved.headers["location"]) == (302, f".{prefix[prefix.rfind('/'):]}/")
+    for path in "", prefix:
+        subprocess.run([CTL, "--uri", f"http://127.0.0.1:{broker.http}{path}", "purge_queue", "q"], check=True)
 
 
 def test_default_pass_leads_to_default_password(broker, tmp_path):

@@ -26,7 +26,7 @@ async function set_up({ at_end, broker: { folder } }) {
   const [port, hidden_port, ...node_ports] = [await free_port(), await free_port(), await free_port(), await free_port()];
   const proxy = kept(await serve((request, response) => {
     if (!request.url.startsWith('/mq/')) return response.setHeader('content-type', 'text/html').end('<title>Another application</title>');
-    return request.pipe(http.request({ host: '127.0.0.1', port: hidden_port, path: request.url.slice(3), method: request.method, headers: request.headers },
+    return request.pipe(http.request({ host: '127.0.0.1', port: hidden_port, path: request.url, method: request.method, headers: request.headers },
       (answer) => answer.pipe(response.writeHead(answer.statusCode, answer.headers))).on('error', () => response.destroy()));
   }));
   const [base, proxied, secure] = [at(port), at(proxy.port) + '/mq', `https://localhost:${hidden_port}`];
@@ -38,7 +38,7 @@ async function set_up({ at_end, broker: { folder } }) {
   fs.writeFileSync(secret_file, SECRET + '\n', { mode: 0o600 });
   const broker = kept(await Broker.make(flags('public', base), port));
   const hidden = kept(await Broker.make([...flags('confidential', proxied, secure), '--oauth-client-secret-file', secret_file,
-    '--oauth-pages-passwords=false', '--log-level', 'debug'], hidden_port));
+    '--oauth-pages-passwords=false', '--log-level', 'debug', '--http-path-prefix', '/mq'], hidden_port));
   const api = new Api(broker.base);
   await api.call('PUT', QUEUE, { durable: true });
   return { api, base, broker, flags, folder, hidden, kept, node_ports, provider, proxied, proxy, secure };

@@ -41,6 +41,7 @@ Core::Core(BrokerOptions o, Store& s, const Clock& c, std::vector<Shard*> all)
       rule_sweeps(std::make_unique<RuleSweeps>(*this)),
       next_unreserved_id_(first_unreserved_id(c)) {
   registry.stores_every_job = options.store_every_job;
+  registry.consumer_timeout_ms = options.consumer_timeout_ms;
   for (Shard* shard : shards) {
     queue_shards.push_back(std::make_unique<QueueShard>(*shard, store));
     desks.push_back(std::make_unique<ShardDesk>(*this, *queue_shards.back()));
@@ -67,6 +68,7 @@ Core::Core(const Core& real, Shard& shard, DefinitionStore& nowhere, MakeQueue m
       make_queue_(make_queue),
       next_unreserved_id_(first_unreserved_id(clock)) {
   registry.stores_every_job = options.store_every_job;
+  registry.consumer_timeout_ms = options.consumer_timeout_ms;
 }
 
 Core::~Core() {

@@ -97,6 +97,7 @@ Result<std::unique_ptr<StandbyServer>, std::string> StandbyServer::start(
     open.plain = true;
     open.port = *metrics_port;
     open.port_setting = "metrics_port";
+    open.path_prefix.clear();
     open.tls = nullptr;
     open.proxy_sources = nullptr;
     auto metrics = http::Transport::start(open, impl->metrics_api);

@@ -230,6 +230,11 @@ std::string Daemon::open() {
   broker_options.audit_entries_max = settings_.audit_entries_max;
   broker_options.trash = trash_bounds(settings_);
   broker_options.store_every_job = settings_.store_every_job;
+  if (settings_.default_queue_type != "classic")
+    broker_options.default_queue_type = settings_.default_queue_type;
+  broker_options.relaxed_quorum_redeclaration = settings_.relaxed_quorum_redeclaration;
+  if (settings_.consumer_timeout_ms != 0)
+    broker_options.consumer_timeout_ms = settings_.consumer_timeout_ms;
   for (const uint64_t port : {settings_.amqp_port, settings_.amqps_port})
     broker_options.amqp_ports.push_back(static_cast<uint16_t>(port));
   link_hosts_ = *AllowedHosts::parse(settings_.link_allowed_hosts);  // It was checked.
@@ -325,6 +330,7 @@ std::string Daemon::listen_http(std::vector<ListenerInfo>& listeners) {
   http.tls = https_tls_.get();
   http.tls_port = static_cast<uint16_t>(settings_.https_port);
   http.proxy_sources = &http_proxy_sources_;
+  http.path_prefix = settings_.http_path_prefix;
   http.allowed_hosts = setting_items(settings_.http_allowed_hosts + "," + settings_.bind);
   if (lead_) set_cluster_access(http, settings_, *lead_->control);
   if (!http.plain) http.hsts_s = static_cast<uint32_t>(settings_.https_hsts_s);

@@ -17,6 +17,7 @@ std::string StandbyPorts::open(const Settings& settings, OAuth& oauth,
   HttpSettings http;
   http.binds = settings.bind_addresses;
   http.oauth = &oauth;
+  http.path_prefix = settings.http_path_prefix;
   http.tls = https_tls_.get();
   if (settings.http_port == 0) http.hsts_s = static_cast<uint32_t>(settings.https_hsts_s);
   http.connections_max =

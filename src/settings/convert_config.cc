@@ -43,6 +43,10 @@ std::string own_spelling(const SettingRow& row, const std::string& value) {
   const std::string word = in_lower_case(value);
   const auto known = kWords.find(std::string(row.name) + "=" + word);
   if (known != kWords.end()) return known->second;
+  // RabbitMQ also takes the name of a type's module, such as rabbit_quorum_queue.
+  if (row.name == "default_queue_type" && word.starts_with("rabbit_") && word.size() > 13 &&
+      word.ends_with("_queue"))
+    return word.substr(7, word.size() - 13);
   if (row.unit == "bytes") return size_in_bytes(word);
   if (row.unit == "port" && value.starts_with('-')) return "0";
   if (row.name == "durability") return means_true(value) ? "fsync" : "os";

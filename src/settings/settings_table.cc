@@ -321,6 +321,27 @@ const SettingRow kRows[] = {
      .text = "Whether a durable queue with retries or job settings stores transient messages too.",
      .field = &S::store_every_job,
      .default_text = "true"},
+    {.name = "default_queue_type",
+     .unit = "",
+     .text = "Default queue type that a vhost gets if it has none of its own. It applies to "
+             "durable queues whose declaration has no x-queue-type.",
+     .field = &S::default_queue_type,
+     .default_text = "classic",
+     .choices = "classic|quorum|stream"},
+    {.name = "relaxed_quorum_redeclaration",
+     .unit = "",
+     .text = "Whether a client may declare an existing quorum queue as a classic one. Only the "
+             "dead-letter target, the TTLs, the length limits and x-single-active-consumer are "
+             "then compared.",
+     .field = &S::relaxed_quorum_redeclaration,
+     .default_text = "false"},
+    {.name = "consumer_timeout_ms",
+     .unit = "ms",
+     .text = "How long a delivery may stay unacknowledged if neither its queue nor a policy has a "
+             "consumer timeout. It does not apply to streams. 0 means no limit.",
+     .field = &S::consumer_timeout_ms,
+     .default_text = "0",
+     .max = INT64_MAX},
     {.name = "stuck_after_ms",
      .unit = "ms",
      .text = "How long a worker may spend on one message before it is reported as stuck. A queue "
@@ -441,6 +462,13 @@ const SettingRow kRows[] = {
      .default_text = "",
      .may_be_empty = true,
      .is_list = true},
+    {.name = "http_path_prefix",
+     .unit = "",
+     .text = "Path, such as /mq, below which the HTTP API and the web pages are also served. The "
+             "paths without it keep working.",
+     .field = &S::http_path_prefix,
+     .default_text = "",
+     .may_be_empty = true},
     {.name = "http_allowed_hosts",
      .unit = "",
      .text = "Host names, besides this machine's own, under which a user who is limited to this "

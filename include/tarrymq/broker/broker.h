@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -39,6 +40,9 @@ struct BrokerOptions {
   size_t audit_entries_max = 0;         // With 0, changes are only logged.
   TrashBounds trash;
   bool store_every_job = true;
+  std::string default_queue_type{};  // for vhosts that have none; "" is classic
+  bool relaxed_quorum_redeclaration = false;
+  std::optional<uint64_t> consumer_timeout_ms{};  // for queues that have none
   std::string node_name = "tarrymq@localhost";
   std::vector<uint16_t> amqp_ports;  // by which a URI can be seen to lead here
   OAuth* oauth = nullptr;            // It may be null. It must be stopped before the shards.

@@ -47,6 +47,7 @@ struct HttpSettings {
   ClusterControl* cluster = nullptr;  // It is null on a single node, and outlives the server.
   LeadCheck* lead_check = nullptr;    // The same holds for this.
   OAuth* oauth = nullptr;  // It may be null. It must be stopped before the server is destroyed.
+  std::string path_prefix{};                 // Each path is also served below it.
   std::vector<std::string> allowed_hosts{};  // These count as names of this machine.
   // The settings of these names also apply to wrong guesses of the cluster's secret.
   uint32_t login_failure_delay_ms = 200, login_failures_per_minute = 60;

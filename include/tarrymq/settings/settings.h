@@ -34,6 +34,9 @@ struct Settings {
   std::string incident_exchange, incident_vhost;
   std::string default_vhost, loopback_users, http_allowed_hosts, link_allowed_hosts;
   bool default_user_loopback_only, store_every_job, trash_keeps_discarded;
+  std::string default_queue_type, http_path_prefix;
+  uint64_t consumer_timeout_ms;
+  bool relaxed_quorum_redeclaration;
   std::string auth_backends, oauth_issuer, oauth_resource_server_id, oauth_audience,
       oauth_username_claims, oauth_scope_prefix, oauth_additional_scopes_keys, oauth_aliases,
       oauth_algorithms, oauth_jwks_uri, oauth_key_files, oauth_ca, oauth_client_id,

@@ -168,6 +168,7 @@ class VhostManager final : public VhostOperations {
       return answer(bad_request("default_queue_type: expected classic, quorum or stream, got '" +
                                 info.default_queue_type + "'"));
     }
+    if (info.default_queue_type.empty()) info.default_queue_type = core_.options.default_queue_type;
     RegistryChange change(core_, answer);
     if (core_.registry.reserved_vhost_names->contains(name)) {
       return core_.registry.reserved_vhost_names.changed().wait_for(name, [this, info, answer] {

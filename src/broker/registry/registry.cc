@@ -409,6 +409,7 @@ QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntr
     jobs.job_keep = JobKeep::first;
     own.jobs = std::make_shared<const FlowSettings>(std::move(jobs));
   }
+  if (!own.consumer_timeout_ms) own.consumer_timeout_ms = consumer_timeout_ms;
   return own;
 }
 

@@ -231,6 +231,7 @@ class Registry {
   Guarded<std::map<ParameterKey, ParameterInfo>> parameters{mutex};
   Guarded<QueueNumbers> past{mutex};  // counters of vhosts that are gone
   bool stores_every_job = true;       // It does not change after the start.
+  std::optional<uint64_t> consumer_timeout_ms;  // Nor does this default.
 
   std::shared_ptr<Vhost> find_vhost(std::string_view name) const;
   std::shared_ptr<Vhost> find_present_or_leaving_vhost(std::string_view name) const;

@@ -13,6 +13,7 @@ void make_first_definitions(Core& core) {
   const BrokerOptions& options = core.options;
   auto vhost = registry.add_vhost(options.default_vhost);
   vhost->about.description = "Default virtual host";
+  vhost->about.default_queue_type = options.default_queue_type;
   DefinitionBatch batch;
   put_migration_mark(batch);
   batch.puts.emplace_back(definition::vhost_key(vhost->name), definition::value_of(vhost->about));

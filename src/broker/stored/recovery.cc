@@ -195,7 +195,10 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
 Result<void, std::string> Recovery::make_names() {
   Registry& registry = core_.registry;
   for (const StoredDefinition& s : stored_[Kind::vhost]) {
-    registry.add_vhost(s.parts[0])->about = object_from<VhostInfo>(s.parts, s.table);
+    VhostInfo& about = registry.add_vhost(s.parts[0])->about;
+    about = object_from<VhostInfo>(s.parts, s.table);
+    if (about.default_queue_type.empty())
+      about.default_queue_type = core_.options.default_queue_type;
   }
   for (const StoredDefinition& s : stored_[Kind::user])
     registry.users.changed()[s.parts[0]] = object_from<UserInfo>(s.parts, s.table);

@@ -92,6 +92,32 @@ Result<void, PeerError> check_repeated(const QueueEntry& entry, const QueueDecla
   return {};
 }
 
+/// Gives a declaration of a classic queue the flags and arguments of the quorum queue that exists,
+/// except for the arguments that RabbitMQ still compares in that case.
+void relax_redeclaration(const VhostInfo& vhost, const QueueEntry& entry, QueueDeclare& declare) {
+  if (entry.identity().type != QueueType::quorum) return;
+  const FieldValue* given = declare.arguments.find("x-queue-type");
+  const bool takes_default = declare.durable && !declare.exclusive && !declare.auto_delete &&
+                             !vhost.default_queue_type.empty();
+  const std::string type = given           ? given->to_text()
+                           : takes_default ? vhost.default_queue_type
+                                           : "classic";
+  if (declarable_queue_type(type) != QueueType::classic) return;
+  FieldTable arguments = entry.arguments;
+  for (const char* name :
+       {"x-dead-letter-exchange", "x-dead-letter-routing-key", "x-expires", "x-message-ttl",
+        "x-max-length", "x-max-length-bytes", "x-single-active-consumer"}) {
+    if (const FieldValue* value = declare.arguments.find(name))
+      arguments.set(name, *value);
+    else
+      arguments.erase(name);
+  }
+  declare.arguments = std::move(arguments);
+  declare.durable = entry.durable;
+  declare.exclusive = entry.identity().exclusive;
+  declare.auto_delete = entry.identity().auto_delete;
+}
+
 /// Only its owner can have bound an exclusive queue.
 Result<void, PeerError> check_subscriptions(const Vhost& vhost, const Login* login,
                                             const QueueEntry& entry) {
@@ -187,6 +213,8 @@ void VhostFace::declare_queue_unchecked(const Actor& actor, QueueDeclare declare
     return;
   }
   auto entry = vhost_->find_queue(declare.name);
+  if (entry && core_.options.relaxed_quorum_redeclaration)
+    relax_redeclaration(vhost_->about, *entry, declare);
   give_default_type(declare, entry.get());
   lock.unlock();
   if (entry)

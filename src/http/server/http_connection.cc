@@ -297,6 +297,12 @@ void HttpConnection::on_head(error_code ec) {
     keep_alive_ = false;
     return respond(Response::bad_request("malformed path: a name in it is not valid UTF-8"));
   }
+  if (target->remove_prefix(core_->settings.path_prefix) && target->segments.empty() &&
+      !target->ends_with_slash) {
+    // The addresses in the pages are relative, so they need the slash.
+    const std::string location = "./" + target->last_segment_as_sent + "/";
+    return on_admitted(Response{302, "", "", {{"Location", location}}}, {});
+  }
   request_->segments = std::move(target->segments);
   request_->query = std::move(target->query);
   request_->last_segment_as_sent = std::move(target->last_segment_as_sent);

@@ -23,7 +23,8 @@ std::optional<Target> Target::parse(std::string_view target) {
   if (question != std::string_view::npos && !parse_query(target.substr(question + 1), out.query)) {
     return std::nullopt;
   }
-  if (path.ends_with('/')) path.remove_suffix(1);
+  out.ends_with_slash = path.ends_with('/');
+  if (out.ends_with_slash) path.remove_suffix(1);
   out.last_segment_as_sent = path.substr(path.rfind('/') + 1);
   if (path.empty()) return out;
   for (const std::string_view encoded : split(path, "/")) {
@@ -32,6 +33,19 @@ std::optional<Target> Target::parse(std::string_view target) {
     out.segments.push_back(std::move(*segment));
   }
   return out;
+}
+
+bool Target::remove_prefix(std::string_view prefix) {
+  const std::vector<std::string_view> parts = items_of(prefix, "/");
+  if (parts.empty()) return false;
+  const auto [part, rest] = std::ranges::mismatch(parts, segments);
+  if (part != parts.end()) return false;
+  // The prefix /api must not hide the routes that begin with it.
+  constexpr std::string_view kRoots[] = {"api", "assets", "oauth", "metrics"};
+  const auto is_root = [&](std::string_view one) { return std::ranges::count(kRoots, one) > 0; };
+  if (is_root(parts.front()) && rest != segments.end() && !is_root(*rest)) return false;
+  segments.erase(segments.begin(), rest);
+  return true;
 }
 
 }  // namespace tarry::http

@@ -507,6 +507,14 @@ TEST_F(ClusterHttp, AStandbySaysWhatItWaitsForAndCloses) {
   EXPECT_TRUE(cluster.commands().empty());
 }
 
+TEST_F(ClusterHttp, AStandbyKnowsThePathPrefix) {
+  settings.path_prefix = "/mq";
+  cluster.lose_leader();
+  for (const char* path : {"/mq/api/cluster", "/api/cluster"})
+    EXPECT_EQ(passed_to(standby())->call("GET", path, "", "", kRightBearer).status, 200) << path;
+  EXPECT_EQ(passed_to(standby())->call("GET", "/mq/api/health/checks/is-in-service").status, 503);
+}
+
 TEST_F(ClusterHttp, AStandbyTakesCommandsWithTheSecret) {
   cluster.lose_leader();
   const auto with_secret = [&](const char* method, const char* path, const char* body = "") {

@@ -31,6 +31,34 @@ TEST(ConvertConfig, RabbitmqListensEverywhereUnlessAnAddressIsGiven) {
             "amqp_port=1 bind=:: | listeners.tcp.b listeners.tcp.c");
 }
 
+TEST(ConvertConfig, TheDefaultsOfQueuesAndThePathPrefixHaveEquals) {
+  EXPECT_EQ(converted("consumer_timeout = 31622400000\ndefault_queue_type = rabbit_quorum_queue\n"
+                      "management.path_prefix = /mq\n"
+                      "quorum_queue.property_equivalence.relaxed_checks_on_redeclaration = true"),
+            "bind=:: consumer_timeout_ms=31622400000 default_queue_type=quorum "
+            "http_path_prefix=/mq relaxed_quorum_redeclaration=true |");
+  EXPECT_EQ(converted("consumer_timeout = undefined\ndefault_queue_type = rabbit_queue"),
+            "bind=:: | default_queue_type consumer_timeout");
+}
+
+// These are the values that RabbitMQ 4.3.6's parser gives.
+TEST(ConvertConfig, OnlySingleQuotesEncloseAValue) {
+  for (const auto& [given, value] : {std::pair{"'x#y' # c", "x#y"},
+                                     {"' x '", " x "},
+                                     {"'x", "'x"},
+                                     {"x'y#z'", "x'y"},
+                                     {"\"x y\"", "\"x y\""},
+                                     {"\"x#y\"", "\"x"},
+                                     {"a\\#b", "a\\"},
+                                     {"'''it's'''", "it's"},
+                                     {"'''\r\n x#\n'''", " x#"}}) {
+    EXPECT_EQ(converted(std::string("default_vhost = ") + given + "\nheartbeat = 5"),
+              std::string("bind=:: default_vhost=") + value + " heartbeat_s=5 |");
+  }
+  EXPECT_EQ(converted("a = 'x\nheartbeat = 5'\ndefault_user = 'it\\'s'\nb = 1"),
+            "bind=:: | a b line 3");
+}
+
 const std::string kProvider =
     "auth_oauth2.issuer = https://p\nauth_oauth2.resource_server_id = mq\n";
 
