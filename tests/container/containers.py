@@ -477,6 +477,58 @@ def test_rabbitmqadmin_moves_messages_deletes_and_refuses_the_rest(container):
     container.shell(f"rabbitmqadmin declare queue name=r arguments={quote('{')}", 2)
 
 
+def test_rabbitmqadmin_takes_the_syntax_of_version_2(container):
+    conf = container.files({"rabbitmq.conf": "management.path_prefix = /mq\ndefault_queue_type = quorum"})
+    container.start(mounts={"/tmp": container.volume("/tmp"), "/etc/rabbitmq": conf})
+    container.shell("healthcheck && rabbitmq-diagnostics check_port_listener 5672")
+    binding = "--source x --destination-type queue --destination q --routing-key"
+    for line in ("vhosts declare --name v --description 'a b' --tracing", "declare queue --name plain",
+                 "--vhost v queues declare --name q --type quorum --durable true",
+                 """declare queue --name=own --arguments '{"x-queue-type": "quorum"}'""",
+                 """streams declare --name s --expiration 7D --max-length-bytes 9 --arguments '{"a": 1}'""",
+                 "declare stream --name t --expiration 1h", "-V v declare exchange --name x",
+                 f"-V v exchanges bind {binding} k", f"declare binding --vhost v {binding} 100%",
+                 f"-V v bindings delete {binding} 100%", "users declare --name app --password=-pw --tags management",
+                 "-u guest -p guest declare user --name other --password pw", "delete user --name other",
+                 "-V v declare permissions --username app --configure '' --read '.*' --write '.*'",
+                 "user_limits declare --user app --name max-connections --value 3",
+                 "-V v declare vhost_limit --name max-queues --value 9",
+                 """policies declare --name p --pattern ^q --apply-to queues --definition '{"max-length":9}'""",
+                 """operator_policies set --name o --pattern q --applies-to all --definition '{"max-length":9}'""",
+                 "global_parameters set --name g --value 1", "global_parameters clear --name g",
+                 "vhosts enable_deletion_protection --name v", "health_check local_alarms", "show overview",
+                 "health_check port_listener --port 5672", "queues delete --name missing --idempotently",
+                 "-V v publish message -e x -k k -m first -p '{\"message_id\": \"1\"}'",
+                 "definitions export --file /tmp/all.json",
+                 "-V v -H localhost -P 15672 --path-prefix /mq/api -u app -p -pw publish message --routing-key q "
+                 "--payload-file /tmp/all.json"):
+        container.shell(f"rabbitmqadmin {line}")
+    assert container.listed("queues", "vhost", "name", "type") == [
+        ["/", "own", "quorum"], ["/", "plain", "classic"], ["/", "s", "stream"], ["/", "t", "stream"],
+        ["v", "q", "quorum"]]
+    assert container.listed("queues", "arguments")[2] == [
+        {"x-queue-type": "stream", "x-max-age": "7D", "x-max-length-bytes": 9, "a": 1}]
+    assert [row for row in container.listed("bindings", "source", "routing_key") if row[0]] == [["x", "k"]]
+    assert container.listed("policies", "name") + container.listed("operator_policies", "name") == [["p"], ["o"]]
+    assert container.listed("vhosts", "description", "default_queue_type")[1] == ["a b", "quorum"]
+    assert "first" in container.shell("rabbitmqadmin -V v get messages -q q")
+    listing = "rabbitmqadmin --non-interactive queues list --columns name,messages"
+    assert container.shell("RABBITMQADMIN_TARGET_VHOST=v " + listing).split() == ["q", "1"]
+    assert container.shell(listing).split()[::2] == ["own", "plain", "s", "t"]
+    for kind in "users", "policies", "bindings", "parameters", "vhost_limits", "connections", "nodes", "streams":
+        container.shell(f"rabbitmqadmin {kind} list")
+    container.shell("rabbitmqadmin -V v queues purge --name q && rabbitmqadmin -V v delete queue --name q")
+    container.shell("rabbitmqadmin -V v delete queue --name q", 5)
+    container.shell("rabbitmqadmin definitions import --stdin </tmp/all.json")
+    assert '"q"' in container.shell("rabbitmqadmin -V v definitions export_from_vhost --stdout")
+    for line, text in (("queues declare", "--name"), ("queues declare --name", "needs a value"),
+                       ("queues declare --name q --durabel true", "no field 'durabel'"),
+                       ("queues list --page 1", "no field 'page'"), ("policies patch --name p", "these commands"),
+                       ("users declare --name u --password-hash x", "no field 'password_hash'"),
+                       ("--config f queues list", "--config"), ("publish message -f /missing", "cannot read")):
+        assert text in container.shell(f"rabbitmqadmin {line}", 64)
+
+
 def test_the_awaited_words_follow_the_import_and_ignore_the_log_settings(container):
     queues = [{"vhost": "/", "name": f"q{number}", "durable": True} for number in range(200)]
     files = container.files({"all.json": json.dumps({"vhosts": [{"name": "/"}], "queues": queues}), "bad.json": "{",
