@@ -50,7 +50,7 @@ def jobs(keys: Iterable[int], planned: bool) -> Iterable[Headers]:
 def expect(broker: Broker, count: int) -> None:
     def held() -> int:
         queue = broker.api(f"queues/%2F/{QUEUE}")
-        return int(queue["messages"] + queue.get("messages_delayed", 0))
+        return int(queue["messages"])
 
     until(lambda: held() == count, lambda: f"the queue has {held()} messages instead of {count}")
 

@@ -114,8 +114,8 @@ def everything_in(broker):
                         break
                     found.append(int(body.split()[0]))
             # Dead letters that were on their way, and what comes due.
-            queues = api(broker, "/api/queues/%2F?columns=name,messages,messages_delayed,messages_dead_lettering")[1]
-            return not any(q.get("messages", 0) + q.get("messages_delayed", 0) + q.get("messages_dead_lettering", 0) for q in queues)
+            queues = api(broker, "/api/queues/%2F?columns=name,messages")[1]
+            return not any(q.get("messages", 0) for q in queues)
 
         until(take, "the queues are empty")
     return found

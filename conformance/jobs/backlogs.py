@@ -120,10 +120,10 @@ def test_rule26_a_new_ttl_leaves_the_backlog_alone(broker: Broker, way: str) -> 
     worker.nack(1, 1)
     commit(worker)
     WAYS_TO_LIMIT[way](broker)
-    check_only_later_ones_expire(broker, 4)
+    check_only_later_ones_expire(broker, 5)
     for killed in True, False:
         start_again(broker, killed)
-        check_only_later_ones_expire(broker, 4)
+        check_only_later_ones_expire(broker, 5)
         assert (stored(broker, "q", "waiting"), stored(broker, "q", "ready")) == ([0], [1, 2, 3, 4])
 
 

@@ -183,7 +183,7 @@ def test_an_undo_needs_the_rights_to_read_and_to_declare(broker):
 
 def test_a_purge_of_the_companion_or_of_a_group_is_kept_too(broker):
     fill(broker.start(), arguments={**JOBS, "x-group-by": "header:own"})
-    assert broker.api("queues/%2F/amq.retry-q?count=true", method="DELETE")["kept"] == 2
+    assert broker.api("queues/%2F/amq.retry-q/contents?count=true", method="DELETE")["kept"] == 2
     broker.api("queues/%2F/q/group/contents?key=header", method="DELETE")
     assert stored(broker, "q", "discarded") == [0, 1, 2, 3]
 

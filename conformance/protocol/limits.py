@@ -59,7 +59,7 @@ def http_is_refused(broker, requests, alarm):
         status, reason = refusal(broker, "POST", path, body)
         check(status == 503 and alarm in reason, "%s: %d %s" % (path, status, reason))
     queue = broker.api("queues/%2F/q-http")
-    check(queue["messages"] + queue["messages_delayed"] == 0, "a refused message was stored")
+    check(queue["messages"] == 0, "a refused message was stored")
 
 
 def memory(folder):

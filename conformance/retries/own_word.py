@@ -265,7 +265,7 @@ def at_least_once_loses_nothing(broker):
             publish(channel, "wait-none", "m%d" % i)
     for name in ("wait-full", "wait-none"):
         until(lambda: figures(broker, name)["messages_dead_lettering"] == count, "%s held" % name)
-        check(figures(broker, name)["messages"] == 0, "%s: held letters are ready" % name)
+        check(figures(broker, name)["messages_ready"] == 0, "%s: held letters are ready" % name)
     broker.kill()
     broker.start()
     for name in ("wait-full", "wait-none"):
@@ -322,7 +322,7 @@ def the_documented_consumer(broker):
             publish(channel, "example", body)
         channel.basic_consume("example", names["on_message"])
         until(lambda: connection.process_data_events(0.05) or (
-            figures(broker, "example")["messages"] == 0 and figures(broker, "example")["messages_delayed"] == 2),
+            figures(broker, "example")["messages"] == figures(broker, "example")["messages_delayed"] == 2),
             "all handled")
         (headers, body), = drain(channel, "failed", 1)
         check(body == "malformed" and headers["x-last-error"] == "no such account", "%s %r" % (body, headers))

@@ -231,8 +231,8 @@ class Rig:
         return response.body if response.status == 200 else {}
 
     def holds_jobs(self) -> bool:
-        return any(queue.get(figure) for queue in self.broker.api("queues") if self.framework.holds_jobs(queue["name"])
-                   for figure in ("messages", "messages_delayed", "messages_dead_lettering"))
+        return any(queue.get("messages") for queue in self.broker.api("queues")
+                   if self.framework.holds_jobs(queue["name"]))
 
     def dead_letters(self) -> list[str]:
         name = self.framework.dead_letter_queue

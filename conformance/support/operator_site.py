@@ -63,7 +63,7 @@ class Site:
         self.wait_until_filled()
 
     def wait_until_filled(self) -> None:
-        wanted = {"orders": (1, 1), "amq.retry-orders": (1, 0), "failed-messages": (1, 0)}
+        wanted = {"orders": (1, 1), "amq.retry-orders": (0, 0), "failed-messages": (1, 0)}
         until(lambda: wanted == {
             queue["name"]: (queue["messages_ready"], queue["messages_delayed"]) for queue in self.json("/api/queues")},
             f"the queues hold {wanted}")

@@ -24,6 +24,10 @@ uint64_t messages_waiting(const QueueNumbers& numbers) {
   return numbers[Figure::delayed] - std::min(numbers[Figure::delayed], numbers[Figure::planned]);
 }
 
+uint64_t messages_at_hand(const QueueNumbers& numbers) {
+  return numbers[Figure::ready] + numbers[Figure::unacked];
+}
+
 QueueValues queue_values(const QueueNumbers& numbers) {
   static constexpr auto kFigures = [] {
     std::array<Figure, kWaitingValue> figures{};

@@ -13,7 +13,6 @@
 #include "queue/ready/length_limits.h"
 #include "queue/retries/given_messages.h"
 #include "queue/shard/queue_shard_impl.h"
-#include "tarrymq/amqp/properties.h"
 
 namespace tarry {
 namespace {
@@ -262,11 +261,9 @@ QueueLook AwakeQueue::look() {
     queue_.refresh_time();
     look.flow = flow_->look();
   }
-  Lane* lane = lanes_.highest_ready();
-  Head head;
-  if (!lane || lane->head(head) != Fetch::ok) return look;
-  if (const auto view = PropertiesView::parse(head.fetched.record.header))
-    look.head_timestamp_s = view->timestamp;
+  figures_.read_head(parts());
+  if (const uint64_t timestamp_s = queue_.figures()[Figure::head_timestamp_s])
+    look.head_timestamp_s = timestamp_s;
   return look;
 }
 

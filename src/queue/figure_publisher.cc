@@ -4,12 +4,14 @@
 #include <utility>
 
 #include "queue/flow/flow.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/storage/failure_log.h"
 
 namespace tarry {
 namespace {
 
 constexpr uint64_t kSizesMs = 100;
+constexpr uint64_t kHeadIsUnsure = 2;  // The marks of follow_head() are odd.
 
 /// Returns a number that changes with whatever a client, an operator or the time does to the queue.
 /// It stays the same after a turn in which the queue was only woken.
@@ -26,13 +28,14 @@ uint64_t time_or_zero(uint64_t ms) { return ms == UINT64_MAX ? 0 : ms; }
 
 }  // namespace
 
-void AgeSurvey::renew(const QueueParts& parts, uint64_t ready) {
+bool AgeSurvey::renew(const QueueParts& parts, uint64_t ready) {
   QueueContext& queue = parts.queue;
-  if (queue.gone()) return;
+  if (queue.gone()) return false;
   const bool none_out = parts.settlement.unacked() == 0, empty = none_out && ready == 0;
   const bool may_sleep =
       none_out && parts.consumers.count() == 0 && parts.waiting.idle() && !queue.flow;
-  if (queue.now_ms() >= next_ms_ || may_sleep || (empty && shows_ages_)) {
+  const bool is_due = queue.now_ms() >= next_ms_ || may_sleep || (empty && shows_ages_);
+  if (is_due) {
     shows_ages_ = !empty;
     survey(parts);
   } else if (!timer_.scheduled() && !empty) {
@@ -40,6 +43,7 @@ void AgeSurvey::renew(const QueueParts& parts, uint64_t ready) {
   }
   queue.figures().set(Figure::deliverable,
                       queue.flow ? queue.flow->deliverable_with(outside_) : ready + outside_);
+  return is_due;
 }
 
 void AgeSurvey::note_feed_backlog(QueueContext& queue, uint64_t count, uint64_t since_ms) {
@@ -122,7 +126,7 @@ void FigurePublisher::publish(const QueueParts& parts) {
   const uint64_t ready = parts.lanes.ready(), unacked = parts.settlement.unacked();
   const uint64_t delayed = parts.retries.waiting_count(), consumers = parts.consumers.count();
   const Companion* companion = parts.waiting.companion();
-  ages.end_turn(parts, ready);
+  if (ages.end_turn(parts, ready)) follow_head(parts);
   figures.set(Figure::ready, ready);
   figures.set(Figure::ready_bytes, parts.lanes.ready_bytes());
   figures.set(Figure::unacked, unacked);
@@ -150,6 +154,41 @@ void FigurePublisher::publish(const QueueParts& parts) {
     marks.sizes_published_ms = queue.now_ms();
     parts.lanes.publish_sizes();
   }
+}
+
+/// The message may be on the disk, so it is not read again for each publish behind it. Nor does a
+/// start read that of every queue.
+void FigurePublisher::follow_head(const QueueParts& parts) {
+  const Lane* lane = parts.lanes.highest_ready();
+  if (!lane) {
+    marks.head = 0;
+    return parts.queue.figures().set(Figure::head_timestamp_s, 0);
+  }
+  const QueueCounters& c = parts.queue.counts;
+  const uint64_t come = c[Figure::published] + c[Figure::retries_redelivered];
+  const uint64_t taken = c[Figure::delivered] + c[Figure::delivered_no_ack] + c[Figure::got] +
+                         c[Figure::got_no_ack] + c[Figure::retries_redelivered];
+  if (marks.head == 0 && come + taken == 0) return;
+  const uint64_t mark =
+      1 + ((come - parts.lanes.ready()) << 1) + (taken << 28) + (uint64_t{lane->number} << 56);
+  if (std::exchange(marks.head, mark) != mark) read_head(parts);
+}
+
+void FigurePublisher::read_head(const QueueParts& parts) {
+  Lane* lane = parts.lanes.highest_ready();
+  Head head;
+  const Fetch fetch = lane ? lane->head(head) : Fetch::none;
+  if (fetch == Fetch::pending) {  // The end of the read brings a turn.
+    marks.head = kHeadIsUnsure;
+    return ages.survey_in_next_turn();
+  }
+  if (marks.head == 0) marks.head = kHeadIsUnsure;
+  uint64_t timestamp_s = 0;
+  if (fetch == Fetch::ok) {
+    if (const auto view = PropertiesView::parse(head.fetched.record.header))
+      timestamp_s = view->timestamp.value_or(0);
+  }
+  parts.queue.figures().set(Figure::head_timestamp_s, timestamp_s);
 }
 
 void FigurePublisher::publish_consumer_use(const QueueContext& queue, const Consumers& consumers) {

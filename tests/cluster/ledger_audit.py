@@ -85,7 +85,7 @@ def final_audit(load: Load, node: Node) -> None:
     """Lets all retries and delays end, and checks everything."""
     def on_the_way(queue: Any) -> int:
         is_source = queue["name"] in (WORK, STAGE, ORDERED, ORDERED_DEAD, *ID_QUEUES, f"amq.delayed-{LATER}")
-        return sum(queue.get(key, 0) for key in ("messages", "messages_delayed", "messages_dead_lettering")) * is_source
+        return queue.get("messages", 0) * is_source
 
     def is_quiet() -> bool:
         raise_faults(load.book)

@@ -219,7 +219,7 @@ def mover(port, ledger, stop):
 
 def left(broker):
     """How many messages are anywhere in the broker, waiting or on its way."""
-    return sum(sum(queue.values()) for queue in broker.api("queues?columns=messages,messages_delayed,messages_dead_lettering"))
+    return sum(queue["messages"] for queue in broker.api("queues?columns=messages"))
 
 
 def drain(broker, ledger, journal=None):

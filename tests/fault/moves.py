@@ -123,7 +123,7 @@ class Scene:
         return sum(value.values()) if isinstance(value, dict) else value
 
     def left_in_source(self):
-        return sum(self.figure(name) for name in ("messages", "messages_delayed", "messages_dead_lettering"))
+        return self.figure("messages")
 
 
 @pytest.mark.parametrize("move, answer, outcome", [

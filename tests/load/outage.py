@@ -227,7 +227,7 @@ class Outage:
 
         def empty() -> bool:
             figures = self.figures(queue)
-            return figures["messages"] + figures["messages_delayed"] + figures["messages_dead_lettering"] == 0
+            return figures["messages"] == 0
 
         worker = Worker(self.broker, queue, acknowledge)
         worker.run_until(lambda: left <= waiting)

@@ -47,12 +47,13 @@ std::string default_queue_columns() {
 const List kLists[] = {
     {"list_queues", "Lists queues", "queues", ListScope::one_vhost, default_queue_columns(),
      "arguments auto_delete consumer_capacity consumer_utilisation delivery_limit durable "
-     "effective_policy_definition exclusive exclusive_consumer_tag head_message_timestamp internal "
+     "effective_policy_definition exclusive exclusive_consumer_tag internal "
      "last_due_at memory message_stats messages_details messages_delayed_details "
      "messages_ready_details messages_unacknowledged_details next_due_at node operator_policy "
      "dead_letter_exchange dead_letter_queue delayed_retry effective_arguments last_delayed_at "
      "next_delayed_at messages_waiting messages_waiting_details "
-     "owner policy retry_enabled retry_rule retry_stats single_active_consumer_tag state type "
+     "owner owner_messages_delayed policy retry_enabled retry_rule retry_stats "
+     "single_active_consumer_tag state type "
      "vhost"},
     {"list_exchanges", "Lists exchanges", "exchanges", ListScope::one_vhost,
      "name type durable internal",
@@ -201,13 +202,11 @@ void hide_upstream_passwords(Json& uri) {
   uri = without_password(text.substr(0, text.find('?')));
 }
 
-/// A companion shows its owner's delayed messages once more, and as ready.
 bool asks_for_companions(const ListOptions& options) {
   const auto has = [&](const char* column) {
     return std::ranges::count(options.columns, column) > 0;
   };
-  return options.companions || options.filter.find("amq") != std::string::npos ||
-         options.filter.find("retry-") != std::string::npos || has("owner") || has("internal");
+  return options.companions || has("owner") || has("owner_messages_delayed") || has("internal");
 }
 
 void remark_on_planned(const Session& session, const Json& queues) {
@@ -225,6 +224,7 @@ void list(Session& session, const List& what, const ListOptions& options, const 
       options.columns.empty() ? std::vector<std::string>(absl::StrSplit(what.columns, ' '))
                               : options.columns;
   if (options.columns.empty() && options.all_vhosts) columns.insert(columns.begin(), "vhost");
+  if (options.columns.empty() && options.companions) columns.emplace_back("owner_messages_delayed");
   std::vector<std::string> typed = options.columns;
   std::string wanted;
   for (const std::string& column : columns) tarry::add_listed(wanted, column, ",");
@@ -237,7 +237,9 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   }
   Query query;
   const bool of_queues = std::string_view(what.base) == "queues";
-  if (of_queues && !asks_for_companions(options)) query.emplace_back("hide_companions", "true");
+  // Without the parameter, the broker decides whether the filter asks for companions.
+  if (of_queues && (asks_for_companions(options) || options.filter.empty()))
+    query.emplace_back("hide_companions", asks_for_companions(options) ? "false" : "true");
   const bool names_planned =
       of_queues && options.columns.empty() && session.format() != Format::json;
   if (names_planned) wanted += ",messages_planned";
@@ -307,7 +309,7 @@ void add_list_commands(CLI::App& app, Session& session) {
     command->add_flag("--reverse", options->reverse, "Sort in descending order");
     if (std::string_view(what.base) == "queues")
       command->add_flag("--companions", options->companions,
-                        "Also list amq.retry-*, which show delayed messages once more, as ready");
+                        "Also list the internal queues amq.retry-*");
     if (what.scope == ListScope::one_vhost)
       command->add_flag("--all-vhosts", options->all_vhosts,
                         "List all virtual hosts instead of only --vhost");

@@ -19,10 +19,12 @@ struct ProcessOptions {
 /// Nobody expects a backup of a queue that is not durable. The broker's figure is an estimate.
 void warn_of_transient_messages(Session& session) {
   std::vector<std::string> names;
-  const Query columns{{"columns", "name,durable,messages,messages_persistent"}};
+  const Query columns{
+      {"columns", "name,durable,messages,messages_persistent,messages_dead_lettering"}};
   for (const Json& queue : session.client().try_get("/api/queues", columns)) {
     if (at_path(queue, "durable") == true && queue.contains("messages_persistent") &&
-        number_at(queue, "messages") > number_at(queue, "messages_persistent"))
+        number_at(queue, "messages") >
+            number_at(queue, "messages_persistent") + number_at(queue, "messages_dead_lettering"))
       names.push_back(text_at(queue, "name"));
   }
   if (names.empty()) return;

@@ -9,7 +9,7 @@ std::string vhost_deletion_plan(Session& session, const std::string& vhost) {
   if (totals.is_null()) return "";  // The deletion will fail for the same reason.
   const Json connections =
       session.client().try_get(path("vhosts", vhost) + "/connections", {{"columns", "name"}});
-  const uint64_t messages = number_at(totals, "messages") + number_at(totals, "messages_delayed");
+  const uint64_t messages = number_at(totals, "messages");
   uint64_t dropped = 0;
   for (const Json& queue :
        session.client().try_get(path("queues", vhost), {{"columns", "trash_messages"}}))

@@ -30,6 +30,8 @@ inline constexpr size_t kWaitingValue = std::ranges::count_if(kFigureTable, has_
 inline constexpr size_t kQueueValues = kWaitingValue + 1;
 /// Returns how many messages are in the state `waiting`.
 uint64_t messages_waiting(const QueueNumbers& numbers);
+/// Returns how many messages are ready or unacknowledged.
+uint64_t messages_at_hand(const QueueNumbers& numbers);
 /// The figures with a history of a queue, a vhost or all queues, in the order of the table, and
 /// then messages_waiting().
 using QueueValues = std::array<int64_t, kQueueValues>;

@@ -24,6 +24,7 @@ enum class Figure : uint8_t {
   last_due_ms,
   owed_since_ms,
   active_at_ns,
+  head_timestamp_s,
   ready_since_ms,
   unacked_since_ms,
   buffered_since_ms,
@@ -123,6 +124,7 @@ enum class FigureUnit : uint8_t {
   age_ms,       // Broker time, which is shown as the duration since then. 0 is none.
   time_ms,      // Broker time. The API shows it as the time of day, and 0 as null.
   time_ns,      // Broker time.
+  epoch_s,      // Seconds since 1970. The API shows 0 as null.
 };
 
 /// Returns the age of a figure with the unit age_ms, or 0 if it has none.

@@ -18,7 +18,8 @@ namespace tarry {
 /// A queue does not count the bytes of persistent messages apart, so they are taken to be the same
 /// share of all bytes as those messages are of all messages.
 inline uint64_t estimate_persistent_bytes(const FigureReader& of) {
-  const uint64_t bytes = of(Figure::ready_bytes) + of(Figure::unacked_bytes);
+  const uint64_t bytes =
+      of(Figure::ready_bytes) + of(Figure::unacked_bytes) + of(Figure::delayed_bytes);
   const uint64_t all = of(Figure::ready) + of(Figure::unacked) + of(Figure::delayed);
   const uint64_t persistent = of(Figure::persistent);
   if (persistent >= all) return bytes;
@@ -36,8 +37,9 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
     // -- Messages in the queue
     {.figure = Figure::messages,
      .shape = FigureShape::computed,
-     .help = "Messages that are ready or unacknowledged",
-     .formula = sum_of_figures<Figure::ready, Figure::unacked>,
+     .help = "Messages that are ready, unacknowledged, delayed or being dead-lettered",
+     .formula =
+         sum_of_figures<Figure::ready, Figure::unacked, Figure::delayed, Figure::dead_lettering>,
      .field = "messages",
      .details = true,
      .in_overview = true,
@@ -80,8 +82,8 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
     {.figure = Figure::message_bytes,
      .unit = FigureUnit::bytes,
      .shape = FigureShape::computed,
-     .help = "Body bytes of ready and unacknowledged messages",
-     .formula = sum_of_figures<Figure::ready_bytes, Figure::unacked_bytes>,
+     .help = "Body bytes of ready, unacknowledged and delayed messages",
+     .formula = sum_of_figures<Figure::ready_bytes, Figure::unacked_bytes, Figure::delayed_bytes>,
      .field = "message_bytes",
      .in_overview = true,
      .metric = "messages_bytes",
@@ -136,6 +138,11 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .unit = FigureUnit::time_ns,
      .help = "When the queue was last active",
      .in_companion = true},
+    {.figure = Figure::head_timestamp_s,
+     .kind = FigureKind::earliest,
+     .unit = FigureUnit::epoch_s,
+     .help = "The timestamp property of the next ready message",
+     .field = "head_message_timestamp"},
 
     // -- Age and work
     {.figure = Figure::ready_since_ms,

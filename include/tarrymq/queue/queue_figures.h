@@ -37,18 +37,40 @@ constexpr size_t width(FigureShape shape) {
 }
 
 /// Most queues keep all other figures at 0, and QueueFigures then has no cells for those.
-inline constexpr std::array kCommon{
-    Figure::ready,       Figure::unacked,          Figure::persistent,
-    Figure::ready_bytes, Figure::unacked_bytes,    Figure::active_at_ns,
-    Figure::consumers,   Figure::consumer_left_ms, Figure::memory_bytes,
-    Figure::disk_bytes,  Figure::segments,         Figure::published,
-    Figure::confirmed,   Figure::delivered,        Figure::delivered_no_ack,
-    Figure::got,         Figure::got_no_ack,       Figure::got_empty,
-    Figure::acked,       Figure::acked_manually,   Figure::redelivered,
-    Figure::rejected,    Figure::ready_since_ms,   Figure::unacked_since_ms,
-    Figure::deliverable, Figure::work_time_ms,     Figure::worked,
-    Figure::worked_ms,   Figure::busy_since_ms,    Figure::longest_work_ms,
-    Figure::failed,      Figure::first_failed,     Figure::buffered_since_ms};
+inline constexpr std::array kCommon{Figure::ready,
+                                    Figure::unacked,
+                                    Figure::persistent,
+                                    Figure::ready_bytes,
+                                    Figure::unacked_bytes,
+                                    Figure::active_at_ns,
+                                    Figure::consumers,
+                                    Figure::consumer_left_ms,
+                                    Figure::memory_bytes,
+                                    Figure::disk_bytes,
+                                    Figure::segments,
+                                    Figure::published,
+                                    Figure::confirmed,
+                                    Figure::delivered,
+                                    Figure::delivered_no_ack,
+                                    Figure::got,
+                                    Figure::got_no_ack,
+                                    Figure::got_empty,
+                                    Figure::acked,
+                                    Figure::acked_manually,
+                                    Figure::redelivered,
+                                    Figure::rejected,
+                                    Figure::ready_since_ms,
+                                    Figure::unacked_since_ms,
+                                    Figure::deliverable,
+                                    Figure::work_time_ms,
+                                    Figure::worked,
+                                    Figure::worked_ms,
+                                    Figure::busy_since_ms,
+                                    Figure::longest_work_ms,
+                                    Figure::failed,
+                                    Figure::first_failed,
+                                    Figure::buffered_since_ms,
+                                    Figure::head_timestamp_s};
 
 struct Layout {
   std::array<uint16_t, kFigureTable.size()> first{};  // Indexed by Figure.

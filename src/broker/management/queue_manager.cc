@@ -426,8 +426,11 @@ class QueueManager final : public QueueOperations {
         // A disk that fails may stop the drop halfway.
         if (outcome || outcome.error().code != 506) core_.audit->withdraw(intent);
         if (!outcome) return answer(outcome.error());
-        if (refused)
-          return answer(PeerError::precondition_failed(queue_named(name, vhost) + " not empty"));
+        if (refused) {
+          return answer(PeerError::precondition_failed(
+              queue_named(name, vhost) + " not empty: it shows the delayed messages of queue '" +
+              owner + "'; purge it first to discard them"));
+        }
         // A drop gives a reason only if it had to leave messages behind.
         if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));
         answer(RemovedMessages{outcome->affected, done.kept, done.undo});

@@ -67,6 +67,7 @@ class NameFilter {
   /// The error is the reason for a 400.
   static Result<NameFilter, std::string> parse(const std::string& text, bool is_regex);
 
+  const std::string& text() const { return text_; }
   bool matches(std::string_view name);
   /// Returns the reason for a 400 if the expression took too long, so that the pass missed names.
   std::optional<std::string> failure() const;

@@ -9,6 +9,7 @@
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/queue/flow.h"
+#include "tarrymq/runtime/retry_names.h"
 
 namespace tarry::http {
 namespace {
@@ -53,7 +54,8 @@ Json figure_json(Management& broker, const QueueNumbers& numbers, const FigureRo
   const uint64_t value = numbers[row.figure];
   if (row.unit == FigureUnit::age_ms)
     return value == 0 ? Json() : Json(figure_age_ms(value, broker.node->now().floor_ms()));
-  if (row.unit == FigureUnit::duration_ms && value == 0) return {};
+  if ((row.unit == FigureUnit::duration_ms || row.unit == FigureUnit::epoch_s) && value == 0)
+    return {};
   if (row.unit != FigureUnit::time_ms) return value;
   return value == 0 ? Json() : Json(broker.node->time_of_day().from_broker_ms(value));
 }
@@ -67,10 +69,10 @@ Json retry_stats_json(Management& broker, const QueueNumbers& numbers) {
   return out;
 }
 
-void put_figures(ObjectWriter& out, Management& broker, const QueueInfo& queue) {
-  const QueueNumbers& numbers = queue.numbers;
+void put_figures(ObjectWriter& out, Management& broker, QueueType type,
+                 const QueueNumbers& numbers) {
   for (const FigureRow& row : kFigureTable) {
-    if (row.needs_stream && queue.type != QueueType::stream) continue;
+    if (row.needs_stream && type != QueueType::stream) continue;
     if (!row.field.empty()) out.lazy(row.field, [&] { return figure_json(broker, numbers, row); });
   }
   out.put("messages_waiting", messages_waiting(numbers));
@@ -168,8 +170,15 @@ Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const Histo
   return out;
 }
 
+QueueNumbers listed_companion_numbers(const QueueNumbers& companion) {
+  QueueNumbers numbers;
+  for (const Figure figure : {Figure::next_due_ms, Figure::last_due_ms})
+    numbers.set(figure, companion[figure]);
+  return numbers;
+}
+
 Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
-                const StatsRange& range) {
+                const StatsRange& range, bool in_list) {
   ObjectWriter out(fields);
   out.put("name", queue.name);
   out.put("vhost", queue.vhost);
@@ -202,7 +211,6 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
            [&] { return to_json(queue.effective_policy_definition); });
   out.put("exclusive_consumer_tag", Json());
   out.put("single_active_consumer_tag", Json());
-  out.put("head_message_timestamp", Json());  // Only a request for one queue fills it in.
   out.put("storage_version", 1);
   const Json no_limit = queue.asks_for_no_limit ? Json("unlimited") : Json();
   out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
@@ -214,8 +222,14 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("dead_letter_exchange", or_null(queue.dead_letter_exchange));
   out.put_name_or_null("dead_letter_queue", queue.dead_letter_queue);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));
-  put_figures(out, context.broker, queue);
-  if (wants_rates(fields)) put_rates(context, out, queue, fields, range);
+  const bool is_companion = queue.internal && is_companion_name(queue.name);
+  if (is_companion) out.put("owner_messages_delayed", queue.numbers[Figure::ready]);
+  if (is_companion && in_list) {
+    put_figures(out, context.broker, queue.type, listed_companion_numbers(queue.numbers));
+  } else {
+    put_figures(out, context.broker, queue.type, queue.numbers);
+    if (wants_rates(fields)) put_rates(context, out, queue, fields, range);
+  }
   return out.take();
 }
 

@@ -1,5 +1,8 @@
 #include "http/resources/queue_selection.h"
 
+#include <absl/strings/ascii.h>
+#include <absl/strings/match.h>
+
 #include <algorithm>
 #include <limits>
 #include <map>
@@ -7,6 +10,7 @@
 #include <optional>
 
 #include "http/api/common.h"
+#include "http/json/queue_json.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 
@@ -23,21 +27,23 @@ struct SortKey {
 /// A queue that lacks the field sorts first.
 constexpr double kAbsent = -std::numeric_limits<double>::infinity();
 
-SortKey key_of_value(Context& context, const FigureRow& row, bool of_internal) {
+SortKey key_of_value(Context& context, const FigureRow& row, bool is_message_stat) {
   if (row.shape == FigureShape::consumer_use) {
     return {[now_ns = context.broker.node->now().ns](const QueueSummary& queue) {
       return queue.numbers.consumer_capacity(now_ns);
     }};
   }
-  return {[&row, of_internal](const QueueSummary& queue) {
+  return {[&row, is_message_stat](const QueueSummary& queue) {
     if (row.needs_stream && queue.type != QueueType::stream) return kAbsent;
     if (row.unit == FigureUnit::age_ms) {
       const uint64_t since_ms = queue.numbers[row.figure];
       return since_ms == 0 ? kAbsent : -static_cast<double>(since_ms);
     }
-    if (row.unit == FigureUnit::time_ms && queue.numbers[row.figure] == 0) return kAbsent;
-    return queue.internal && !of_internal ? kAbsent
-                                          : static_cast<double>(queue.numbers[row.figure]);
+    const bool is_time = row.unit == FigureUnit::time_ms || row.unit == FigureUnit::epoch_s;
+    if (is_time && queue.numbers[row.figure] == 0) return kAbsent;
+    if (is_message_stat && queue.internal && (!row.in_companion || is_companion_name(queue.name)))
+      return kAbsent;
+    return static_cast<double>(queue.numbers[row.figure]);
   }};
 }
 
@@ -47,7 +53,7 @@ SortKey key_of_rate(Context& context, Figure figure, std::optional<Figure> of_in
            position = history_position(figure),
            internal_position = history_position(of_internal.value_or(figure)),
            now = stats_now()](const QueueSummary& queue) {
-    if (queue.internal && !has_it) return kAbsent;
+    if (queue.internal && (!has_it || is_companion_name(queue.name))) return kAbsent;
     return history.rate(queue.id, queue.internal ? internal_position : position,
                         static_cast<int64_t>(queue.numbers[figure]), now);
   }};
@@ -58,9 +64,9 @@ std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
   const Figure figure = row.figure;
   // These two shapes are objects in `field` and in `retry_stats`.
   const bool is_number = row.shape != FigureShape::by_reason && row.shape != FigureShape::histogram;
-  if (is_number && path == row.field) return key_of_value(context, row, true);
+  if (is_number && path == row.field) return key_of_value(context, row, false);
   if (is_number && !row.retry_stat.empty() && path == "retry_stats." + std::string(row.retry_stat))
-    return key_of_value(context, row, true);
+    return key_of_value(context, row, false);
   if (row.shape == FigureShape::by_reason && !row.retry_stat.empty()) {
     const std::string object = "retry_stats." + std::string(row.retry_stat) + ".";
     for (const DeathReason reason : kDeathReasons) {
@@ -76,7 +82,7 @@ std::optional<SortKey> key_of_figure(Context& context, const FigureRow& row,
   }
   if (row.message_stat.empty()) return std::nullopt;
   const std::string stat = "message_stats." + std::string(row.message_stat);
-  if (path == stat) return key_of_value(context, row, row.in_companion);
+  if (path == stat) return key_of_value(context, row, true);
   if (path == details_name(stat) + ".rate")
     return key_of_rate(context, figure, row.in_companion ? std::optional(figure) : std::nullopt);
   return std::nullopt;
@@ -103,7 +109,7 @@ SortKey key_of_trouble(const Json& findings) {
                           n[Figure::halted] + n[Figure::trash_messages];
     if (deserted || held > 0) return 0;
     if (n[Figure::delayed] > n[Figure::planned] || n[Figure::paused] != 0) return 1;
-    return n[Figure::messages] + n[Figure::delayed] + n[Figure::consumers] > 0 ? 2 : 3;
+    return n[Figure::messages] + n[Figure::consumers] > 0 ? 2 : 3;
   }};
 }
 
@@ -129,15 +135,24 @@ std::optional<SortKey> sort_key(Context& context, const std::string& path) {
   return std::nullopt;
 }
 
+double key_of_companion(const SortKey& key, const QueueSummary& q) {
+  const QueueNumbers listed = listed_companion_numbers(q.numbers);
+  return key.number({q.vhost, q.name, q.owner, q.policy, q.type, q.durable, q.exclusive,
+                     q.auto_delete, q.internal, q.retry_enabled, listed, q.id});
+}
+
 /// Has the name and the sort key of each queue that is still a candidate for the answer.
 class Candidates {
  public:
   Candidates(Management& broker, const Scope& scope, const SortKey& key, bool hide_companions) {
     std::string_view last_vhost;
     broker.queues->each(scope, [&](const QueueSummary& queue) {
-      if (hide_companions && is_companion_name(queue.name)) return;
+      const bool is_companion = is_companion_name(queue.name);
+      if (hide_companions && is_companion) return;
       if (last_vhost != queue.vhost) last_vhost = keep(queue.vhost);
-      rows_.push_back({key.number ? key.number(queue) : 0,
+      rows_.push_back({!key.number    ? 0
+                       : is_companion ? key_of_companion(key, queue)
+                                      : key.number(queue),
                        key.text ? keep(key.text(queue)) : std::string_view(), last_vhost,
                        keep(queue.name)});
     });
@@ -151,9 +166,14 @@ class Candidates {
     });
   }
 
-  void keep_matching(NameFilter& filter) {
-    omitted_.unmatched =
-        std::erase_if(rows_, [&](const Row& row) { return !filter.matches(row.name); });
+  void keep_matching(NameFilter& filter, Companions companions) {
+    const bool names_companions = absl::StrContains(absl::AsciiStrToLower(filter.text()), "amq");
+    omitted_.unmatched = std::erase_if(rows_, [&](const Row& row) {
+      if (companions != Companions::all && is_companion_name(row.name) &&
+          (!names_companions || filter.matches(companion_owner(row.name))))
+        return true;
+      return !filter.matches(row.name);
+    });
   }
 
   /// Finds the rows of a page without sorting the others.
@@ -209,7 +229,8 @@ class Candidates {
 }  // namespace
 
 QueueSelection select_queues(Context& context, const Caller& caller, const std::string& vhost,
-                             ListQuery& query, bool hide_companions, const Json& findings) {
+                             ListQuery& query, Companions companions, const Json& findings) {
+  const bool hide_companions = companions == Companions::none;
   VhostFilter visible(context, caller);
   std::optional<SortKey> key = query.page ? sort_key(context, query.sort) : std::nullopt;
   if (query.sort == kByTrouble) key = key_of_trouble(findings);
@@ -223,7 +244,7 @@ QueueSelection select_queues(Context& context, const Caller& caller, const std::
   Candidates candidates(context.broker, visible.scope(vhost), key.value_or(SortKey{}),
                         hide_companions);
   if (!visible.sees_all()) candidates.keep_visible(visible);
-  if (query.filter) candidates.keep_matching(*query.filter);
+  if (query.filter) candidates.keep_matching(*query.filter, companions);
   const uint64_t page_size = query.page ? query.page_size : UINT64_MAX;
   if (key) candidates.keep_page(query.page.value_or(1), page_size, query.sort_reverse);
   return candidates.fetch(context.broker);

@@ -28,6 +28,11 @@ const Fields& fields_without_stats(const Request& request) {
   return request.query_flag("enable_queue_totals") ? kTotals : kPlain;
 }
 
+Companions wanted_companions(const Request& request) {
+  if (request.query_flag("hide_companions")) return Companions::none;
+  return request.query_value("hide_companions") ? Companions::all : Companions::unless_filtered;
+}
+
 void send_queues(Context& context, std::shared_ptr<Request> request, Responder responder,
                  const Json& findings) {
   auto range = StatsRange::parse(*request);
@@ -36,7 +41,7 @@ void send_queues(Context& context, std::shared_ptr<Request> request, Responder r
   if (!query) return responder.send(Response::bad_request(query.error()));
   const auto all = std::make_shared<const QueueSelection>(
       select_queues(context, request->caller, request->scope_vhost, *query,
-                    request->query_flag("hide_companions"), findings));
+                    wanted_companions(*request), findings));
   if (const auto failure = query->filter_failure())
     return responder.send(Response::bad_request(*failure));
   std::vector<const QueueInfo*> order;
@@ -50,7 +55,7 @@ void send_queues(Context& context, std::shared_ptr<Request> request, Responder r
   const auto render = [&context, all, plain, request, range = *range](const QueueInfo* queue,
                                                                       const Fields& fields) {
     return queue_json(context, *queue,
-                      plain && fields.all() ? fields_without_stats(*request) : fields, range);
+                      plain && fields.all() ? fields_without_stats(*request) : fields, range, true);
   };
   Listing listing = listing_of(std::move(order), &QueueInfo::name, render);
   listing.omitted = all->omitted;
@@ -92,7 +97,7 @@ void send_looked_at(Context& context, const Request& request, const Responder& r
   if (info.type == QueueType::stream)
     lists.emplace_back("reader_details", reader_listing(std::move(look.readers)));
   const auto render = [&](const Fields& fields) {
-    Json object = queue_json(context, info, fields, range);
+    Json object = queue_json(context, info, fields, range, false);
     object.update(own);
     return object;
   };
@@ -164,9 +169,11 @@ Answer<RemovedMessages> answer_removal(const Request& request, const Responder& 
   });
 }
 
+/// A companion looks empty in a list, so a script that deletes empty queues must not purge it.
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const bool if_empty = request->query_flag("if-empty") || is_companion_name(request->capture(1));
   context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
-                                request->query_flag("if-unused"), request->query_flag("if-empty"),
+                                request->query_flag("if-unused"), if_empty,
                                 answer_removal(*request, responder), request->query_flag("erase"));
 }
 

@@ -171,7 +171,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
   void add_harm(const QueueSummary& queue, QueueFailures& failures) {
     const QueueNumbers& numbers = queue.numbers;
     WatchTerms terms{now_ms_, monitor_.settings.stuck_after_ms};
-    if (numbers[Figure::messages] > 0) {
+    if (messages_at_hand(numbers) > 0) {
       terms.max_wait_ms =
           alert_settings(monitor_, kQueueAlerts, queue.vhost, std::string(queue.name)).max_wait_ms;
     }

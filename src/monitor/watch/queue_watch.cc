@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tarrymq/monitor/samples.h"
+
 namespace tarry::monitor {
 namespace {
 
@@ -103,8 +105,7 @@ void QueueWatch::observe_failures(const Moment& moment, const QueueNumbers& numb
   if (was_calm && failed_in_a_row > 0 && row_began_ms + moment.step_ms() >= moment.before_ms)
     failures.since_ms = row_began_ms;
   // An outage goes on in an empty queue if its jobs have only just died.
-  const bool is_empty =
-      numbers[Figure::messages] + numbers[Figure::delayed] <= numbers[Figure::planned];
+  const bool is_empty = messages_at_hand(numbers) + messages_waiting(numbers) == 0;
   if (is_empty && (exhausted == 0 || failures.last_ms + kRecentMs <= moment.now_ms) &&
       (failures.is_raised || exhausted == 0)) {
     failures.reset();
@@ -193,7 +194,7 @@ void QueueWatch::observe_wait(const Moment& moment, const QueueNumbers& numbers,
   const uint64_t away_ms = absent_ms >= moment.patience_ms / 2 ? undone_ms : 0;
   const bool is_excused = is_explained || is_paused || away_ms > 0;
   const uint64_t behind_ms = follow_backlog(
-      moment, numbers[Figure::messages] + numbers[Figure::feed_backlog], is_excused ? 0 : age_ms);
+      moment, messages_at_hand(numbers) + numbers[Figure::feed_backlog], is_excused ? 0 : age_ms);
   const uint64_t patience_ms = allowance_at(moment) * moment.patience_ms;
   // With long jobs, a message may have to wait for one to end. Jobs that have only today become
   // long are no excuse. Batches differ in size.
@@ -229,7 +230,7 @@ Harm QueueWatch::observe(const QueueNumbers& numbers, const WatchTerms& terms) {
   const uint64_t now_ms = moment.now_ms;
   if (more.acked > 0) acked_ms = now_ms;
   observe_failures(moment, numbers, more);
-  const uint64_t loop_ms = follow_loop(moment, more.repeated, numbers[Figure::messages] > 0);
+  const uint64_t loop_ms = follow_loop(moment, more.repeated, messages_at_hand(numbers) > 0);
   loss.block_was_explained |= loss.is_raised && (failures.is_raised || loop_ms > 0);
   observe_loss(moment, kLossRule, more);
 

@@ -133,6 +133,8 @@ TEST_F(FieldsOf, TheNextMessagesTimestampIsToldByTheQueueItself) {
   broker.head_timestamp_s = 1'700'000'000;
   EXPECT_EQ(queue()["head_message_timestamp"], 1'700'000'000);
   EXPECT_TRUE(get("/api/queues").json().at(0)["head_message_timestamp"].is_null());
+  broker.queue_list[0].numbers.set(Figure::head_timestamp_s, 5);
+  EXPECT_EQ(get("/api/queues").json().at(0)["head_message_timestamp"], 5);
   EXPECT_EQ(get("/api/queues/%2F/q?columns=head_message_timestamp").json(),
             (Json{{"head_message_timestamp", 1'700'000'000}}));
 }

@@ -24,6 +24,7 @@ class FigureTable : public ManagementWorld {
       for (uint64_t& cell : numbers.cells(row.figure)) cell = value += 7;
     }
     numbers.consumer_use = {true, broker.now().ns, 0.25};
+    broker.head_timestamp_s = numbers[Figure::head_timestamp_s];
     QueueInfo queue = make_queue("/", "q");
     queue.numbers = numbers;
     broker.queue_list = {queue, queue};

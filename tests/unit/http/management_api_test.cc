@@ -170,7 +170,7 @@ TEST_F(ManagementApi, AQueueHasItsFields) {
   consumer.tag = "tag";
   broker.consumer_list = {{"/", "q", consumer}};
   const Json got = get("/api/queues/%2F/q").json();
-  EXPECT_EQ(got["messages"], 5);
+  EXPECT_EQ(got["messages"], 12);
   EXPECT_EQ(got["messages_ready"], 3);
   EXPECT_EQ(got["messages_unacknowledged"], 2);
   EXPECT_EQ(got["messages_delayed"], 7);

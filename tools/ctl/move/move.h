@@ -46,10 +46,16 @@ inline const Json& queue_at(const Queues& queues, const QueuePlace& place) {
   return found == queues.end() ? kMissing : found->second;
 }
 
-/// Counts all that a queue holds. Its length leaves out retries and dead letters on their way.
+/// Counts the messages that a shovel can take from a queue, now or once its consumers have left.
+inline uint64_t length_of(const Json& queue) {
+  return number_at(queue, "messages_ready") + number_at(queue, "messages_unacknowledged");
+}
+
+/// Counts all that a queue holds. Not every broker has all of that in `messages`.
 inline uint64_t messages_in(const Json& queue) {
-  return number_at(queue, "messages") + number_at(queue, "messages_delayed") +
-         number_at(queue, "messages_dead_lettering") + number_at(queue, "messages_dlx");
+  return std::max(number_at(queue, "messages"), length_of(queue) +
+                                                    number_at(queue, "messages_delayed") +
+                                                    number_at(queue, "messages_dead_lettering"));
 }
 
 /// Returns what a queue's argument x-KEY or else its policy sets, or null.

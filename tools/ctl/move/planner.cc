@@ -59,7 +59,7 @@ bool Planner::waits_by_expiration(const Json& queue, Readers& readers) {
   if (attempts.is_number() && attempts >= 0 && attempts < kAttemptsMin) return false;
   const auto [vhost, name] = place_of(queue);
   Peek& peek = peeks_[{vhost, name}];
-  const uint64_t length = number_at(queue, "messages");
+  const uint64_t length = length_of(queue);
   if (std::exchange(peek.messages, length) <= length && MoveClock::now() < peek.due_at) return true;
   const Json get{
       {"count", 1}, {"ackmode", "ack_requeue_true"}, {"encoding", "base64"}, {"truncate", 1}};
@@ -79,7 +79,7 @@ bool Planner::waits_by_expiration(const Json& queue, Readers& readers) {
 std::string Planner::choose_pace(const Situation& now, const Json& queue, const Json& here,
                                  bool is_published, Pace& pace) {
   const QueuePlace place = place_of(queue);
-  const uint64_t messages = number_at(queue, "messages");
+  const uint64_t messages = length_of(queue);
   // While a client is left there, it may want these messages, or be about to reconnect.
   const bool is_left_over = now.is_deserted && messages > 0;
   if (!is_left_over) draining_.erase(place);
@@ -153,8 +153,8 @@ Planner::Plan Planner::plan(const Situation& now) {
       if (!status.error.empty()) note = status.error;
       wish.need = now.readers.have_worked(place) ? Need::likely : Need::unlikely;
       if (wish.pace == Pace::all || now.readers.were_here(place)) wish.need = Need::now;
-      wish.can_rest = queue.contains("messages") && number_at(queue, "messages") == 0 &&
-                      status.pending == 0 && (now.is_deserted || !deletes_itself(queue));
+      wish.can_rest = queue.contains("messages") && length_of(queue) == 0 && status.pending == 0 &&
+                      (now.is_deserted || !deletes_itself(queue));
     }
     if (!is_used) continue;
     plan.rows.push_back({{"vhost", place.first},

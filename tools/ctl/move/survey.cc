@@ -40,7 +40,8 @@ Query queue_query(const std::string& stats) {
   constexpr const char* kColumns =
       "vhost,name,exclusive,auto_delete,internal,arguments,effective_policy_definition,type,"
       "durable,policy,delivery_limit,retry_enabled,keeps_jobs,dead_letter_queue,consumers,messages,"
-      "messages_planned,messages_delayed,messages_dead_lettering,messages_dlx,message_bytes_ready,";
+      "messages_ready,messages_unacknowledged,messages_planned,messages_delayed,"
+      "messages_dead_lettering,message_bytes_ready,";
   return {{"columns", kColumns + stats}, {"hide_companions", "true"}};
 }
 

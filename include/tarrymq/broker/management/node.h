@@ -26,7 +26,7 @@ struct OverviewInfo {
   std::string version, node, cluster_name;
   uint64_t uptime_ms = 0;
   uint64_t connections = 0, channels = 0, exchanges = 0, queues = 0, consumers = 0;
-  QueueNumbers totals;  // summed over all queues; companions count as delayed
+  QueueNumbers totals;                // summed over all queues, without their companions
   uint64_t in_delayed_exchanges = 0;  // messages, which `totals` has among the planned ones
   uint64_t connections_opened = 0, connections_closed = 0, queues_created = 0, queues_deleted = 0;
   uint64_t connection_moves = 0;  // from one shard to another

@@ -152,8 +152,8 @@ export function Queue({ of: [vhost, name] }) {
   };
   const remove = async () => {
     const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
-      text: q.internal ? `Its messages ${fate_in(q)}. The queue is created again when the next message has to wait.`
-        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many((q.messages ?? 0) + (q.messages_delayed ?? 0), 'message')} ${fate_in(q)}.${q.trash_messages > 0 ? trash_fate(q) : ''}` });
+      text: q.internal ? 'It can be deleted only while it is empty, and is created again when the next message has to wait.'
+        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many(q.messages, 'message')} ${fate_in(q)}.${q.trash_messages > 0 ? trash_fate(q) : ''}` });
     if (sure && await remove_messages(here, `${name} was deleted.`)) go(['queues']);
   };
   const bind = async () => {

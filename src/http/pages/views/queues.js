@@ -57,7 +57,7 @@ function Subject({ q, attention, stored }) {
       ${q.state === 'paused' && html` <${Badge} kind="strong">paused<//>`}
       ${q.internal && html` <${Badge} title=${`The waiting and planned messages of ${q.owner}`}>internal<//>`}
       ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} />
-      <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : is_idle && 'idle'}</span></div>
+      <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : q.owner_messages_delayed > 0 ? `${count(q.owner_messages_delayed)} delayed` : is_idle && 'idle'}</span></div>
     ${cause && html`<div class="below one-line name" title=${visible(cause)}>${visible(cause)}</div>`}`;
 }
 
@@ -87,7 +87,7 @@ function columns_of([dead, stored], attention) {
     { ...figure('Disk', 'disk_bytes', bytes), ...only_if_sorted },
   ];
 }
-const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'arguments', 'policy', 'flow_features',
+const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 'internal', 'owner', 'owner_messages_delayed', 'arguments', 'policy', 'flow_features',
   'state', 'breaker_open', 'groups_breaker_open', 'groups_halted', 'messages_halted', 'messages_planned', 'consumer_left_at',
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'messages_waiting', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details', 'messages_ready_details', 'messages_waiting_details', 'oldest_ready_age_ms', 'work_time_ms'].join();
@@ -137,11 +137,11 @@ export function Queues() {
     <button class="danger" onClick=${remove}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`
-    <label class="check" title="These internal queues list the waiting and planned messages of their owners once more, as ready"><input type="checkbox" checked=${companions}
+    <label class="check" title="These internal queues show the waiting and planned messages of their owners"><input type="checkbox" checked=${companions}
       onChange=${(e) => search_for({ companions: e.target.checked ? '1' : '', page: '' }, true)} /><span>show amq.retry-*</span></label>`;
   return html`
     <${Title} tools=${html`<button onClick=${() => declare_queue(vhost).then(reload)}>Declare a queue …</button>`}>Queues<//>
     <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of} live_out=${list}
-      sort="trouble" orders=${[{ sort: 'trouble', label: 'Trouble' }]} fixed=${{ columns: WANTED, hide_companions: !companions, lengths_age: 600, lengths_incr: 20 }}
+      sort="trouble" orders=${[{ sort: 'trouble', label: 'Trouble' }]} fixed=${{ columns: WANTED, hide_companions: String(!companions), lengths_age: 600, lengths_incr: 20 }}
       more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools} instead=${html`<${FirstSteps} vhost=${vhost} changed=${reload} />`} /></div>`;
 }
