@@ -169,7 +169,7 @@ def policies(world):
     _, err = world.run("set_policy", "p", "^tmp", '{"queue-mode": "lazy"}')
     check("queue-mode is kept but has no effect" in err, err)
     _, err = world.run("set_policy", "p", "^tmp", '{"delayed-retry-min": 7}', status=REFUSED)
-    check("override" in err, err)
+    check("requires delayed-retry-type" in err, err)
     world.run("set_operator_policy", "o", "^tmp", '{"max-length": 5}')
     check(len(world.json("list_operator_policies")) == 1, "operator policy")
     world.run("clear_policy", "p")

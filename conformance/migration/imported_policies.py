@@ -1,4 +1,4 @@
-"""Policies of RabbitMQ and LavinMQ in an import, the retry rules that they become, and the keys `type` and `apply-to`.
+"""Policies of RabbitMQ and LavinMQ in an import, with their retries, and a rule's keys `type` and `apply-to`.
 
 Run it with `tools/test conformance/migration/imported_policies.py`.
 """
@@ -159,37 +159,27 @@ def retries_of_rabbitmq(rig: Rig) -> None:
               queue("flat-unlimited", "quorum", delivery_limit=-1)]
     operators = [policy("slow", "^op", 0, delayed(type="failed", min=1500), "queues")]
     contains(load(rig, RABBITMQ_4_3, policies, queues, operator_policies=operators),
-             "become the retry rule 'retry' for queues 'q'", "'plain' with the type disabled")
+             "policy 'typeless' in vhost '/': delayed-retry-min left out")
     for name, kind in (("later", "quorum"), ("plain-later", "quorum"), ("classic", "classic")):
         declare(rig, name, kind)
     growing = ("all", [1000, 2000, 2500], 5)
-    expected = {"q": growing, "later": growing, "own": growing, "flat": ("failed", [700] * 3, 20),
-                "endless": ("returned", [5] * 3, ENDLESS), "flat-unlimited": ("failed", [700] * 3, ENDLESS),
-                "op": ("failed", [1500, 2500, 2500], 5), "typeless": None, "plain": None, "plain-later": None,
-                "classic": None, "flat-classic": None}
+    expected = {"q": growing, "later": growing, "own": ("failed", [2000, 2500, 2500], 5),
+                "flat": ("failed", [700] * 3, 20), "endless": ("returned", [5] * 3, -1),
+                "flat-unlimited": ("failed", [700] * 3, -1), "op": ("failed", [1500, 2500, 2500], 5),
+                "typeless": None, "plain": None, "plain-later": None, "classic": None, "flat-classic": None}
     same({name: retries_of(rig, name) for name in expected}, expected)
     same(policies_of(rig)["flat"], "flat")   # The weaker policy's limit stays away.
     survives_an_export(rig)
-    # Another import keeps what only a rule can say.
-    rule = rig.api("GET", "retry-rules/%2F/retry")
-    rig.api("PUT", "retry-rules/%2F/retry", {**rule, "dead_letter_queue": "dead"})
-    report = load(rig, RABBITMQ_4_3, policies, queues, operator_policies=operators)
-    check("left out: the queue" not in report, report)
     rig.broker.stop()
     rig.broker.start()
     same({name: retries_of(rig, name) for name in expected}, expected)
-    same(rig.api("GET", "retry-rules/%2F/retry")["dead_letter_queue"], "dead")
+    same(rig.api("GET", "retry-rules"), [])
 
 
-def retries_of_lavinmq(rig: Rig) -> None:
-    rig.api("PUT", "retry-rules/%2F/p", {"pattern": "^mine", "min": 9})
-    report = load(rig, LAVINMQ, [policy("p", "^q", 0, {**delayed(min=100, multiplier=3, mx=1), "delivery-limit": 4}),
-                                 policy("short", "^qs", 1, TTL), policy("far", "^z", 1, TTL)],
-                  [queue("q"), queue("qs"), queue("mine")])
-    contains(report, "delayed-retry-mx left out")
-    same([retries_of(rig, name) for name in ("q", "qs", "mine")],
-         [(None, [100, 300, 900], 4), None, (None, [9, 18, 27], 20)])
-    same([rule["name"] for rule in rig.api("GET", "retry-rules")], ["p", "p.policy", "short"])
+def retry_keys_without_a_type(rig: Rig) -> None:
+    report = load(rig, LAVINMQ, [policy("p", "^q", 0, {**delayed(min=100, multiplier=3), **TTL})], [queue("q")])
+    contains(report, "delayed-retry-min left out", "delayed-retry-multiplier left out", "requires delayed-retry-type")
+    same((retries_of(rig, "q"), rig.api("GET", "policies/%2F/p")["definition"]), (None, TTL))
 
 
 def lavinmq_has_no_default_limit(rig: Rig) -> None:
@@ -199,10 +189,9 @@ def lavinmq_has_no_default_limit(rig: Rig) -> None:
         early = [queue(f"early{n}", delayed_retry_min=5) for n in range(30)]
         rig.api("POST", "definitions/" + vhost, {"queues": early})
         file = {"lavinmq_version": version,
-                "policies": [policy("retry", "^ruled", 0, delayed(min=5)),
-                             policy("cap", "^capped", 0, {"delivery-limit": 4})],
+                "policies": [policy("cap", "^capped", 0, {"delivery-limit": 4})],
                 "queues": [*early, queue("q", delayed_retry_min=5), queue("capped", delayed_retry_min=5),
-                           queue("own", delayed_retry_min=5, delivery_limit=3), queue("ruled")]}
+                           queue("own", delayed_retry_min=5, delivery_limit=3)]}
         for _ in range(2):
             report = rig.api("POST", "definitions/" + vhost, file)["skipped"]
             named = [line for line in report if "early" in line]
@@ -211,8 +200,7 @@ def lavinmq_has_no_default_limit(rig: Rig) -> None:
                 contains(line, "no default delivery limit", "after 20 retries", "and 10 more", "declared later")
         channel = rig.connect(vhost).channel()
         channel.queue_declare("q", durable=True, arguments=queue("q", delayed_retry_min=5)["arguments"])
-        channel.queue_declare("ruled-later", durable=True)
-        expected = {"q": default, "ruled": default, "ruled-later": default, "capped": 4, "own": 3, "early0": 20}
+        expected = {"q": default, "capped": 4, "own": 3, "early0": 20}
         same({name: retries_of(rig, name, vhost)[2] for name in expected}, expected)
 
 
@@ -307,8 +295,8 @@ def named_everywhere(rig: Rig) -> None:
     ("of equal priorities the old broker's choice wins", equal_priorities),
     ("policies of this broker keep their effect", own_policies_keep_their_effect),
     ("each queue that can still lose messages is named", remaining_dangers),
-    ("retries of RabbitMQ become rules", retries_of_rabbitmq),
-    ("retries of LavinMQ become rules", retries_of_lavinmq),
+    ("policies of RabbitMQ keep their retries", retries_of_rabbitmq),
+    ("retry keys without a type are left out", retry_keys_without_a_type),
     ("LavinMQ has no default limit", lavinmq_has_no_default_limit),
     ("LavinMQ stores every message", lavinmq_stores_every_message),
     ("rules and overrides have a type", type_of_rules_and_overrides),

@@ -186,16 +186,36 @@ check('retries are turned on and off for a queue, and what waits stays visible',
   none(troubles);
 });
 
-check('an import names the queues of its retry rules, and the form keeps and changes their type', async (world) => {
+check('a queue shows each setting with its source, and a policy that takes its retries asks first', async (world) => {
   const { api, base } = world;
-  const { page, troubles } = await open(world.browser, base);
-  await log_in(page, base, 'guest', 'guest');
-  const file = { rabbit_version: '4.3.1', queues: [{ vhost: '/', name: 'typed.q', arguments: { 'x-queue-type': 'quorum' } }],
-    policies: [{ vhost: '/', name: 'typed', pattern: '^typed', definition: { 'delayed-retry-type': 'failed', 'delayed-retry-min': 1000 } }] };
-  await page.getByLabel('Definitions file').setInputFiles({ name: 'old.json', mimeType: 'application/json', buffer: Buffer.from(JSON.stringify(file)) });
-  await button(top_dialog(page), 'Import').click();
-  await top_dialog(page).getByText("become the retry rule 'typed' for queue 'typed.q'").waitFor();
-  await page.keyboard.press('Escape');
+  await api.call('PUT', 'queues/%2F/sourced', { arguments: { 'x-max-length': 5 } });
+  await api.call('PUT', 'policies/%2F/sourced', { pattern: '^sourced', definition: { protect: true, 'max-length': 9 } });
+  const { page, troubles } = await page_of(world, 'maker');
+  await visit(page, base, 'queues/%2F/sourced');
+  const rows = page.getByRole('region', { name: 'All settings' }).locator('tr');
+  await rows.filter({ hasText: /^breaker_failures\s*5\s*policy sourced/ }).waitFor();
+  await rows.filter({ hasText: /^max-length\s*5\s*the arguments/ }).waitFor();
+  await rows.filter({ hasText: /^max-length\s*9\s*policy sourced.*no effect/ }).waitFor();
+  await visit(page, base, 'policies');
+  await button(page, 'Change sourced').click();
+  await top_dialog(page).getByLabel('Value 1', { exact: true }).fill('false');
+  await button(top_dialog(page), 'Apply').click();
+  await top_dialog(page).getByText(/This takes .*retries.* from 1 queue, such as sourced/).waitFor();
+  equal((await api.call('GET', 'queues/%2F/sourced/settings')).retries, true, 'retries before the confirmation');
+  await button(top_dialog(page), 'Apply').click();
+  await page.getByText('Policy applied').waitFor();
+  equal((await api.call('GET', 'queues/%2F/sourced/settings')).retries, false, 'retries after it');
+  await page.close();
+  await api.call('DELETE', 'policies/%2F/sourced');
+  await api.call('DELETE', 'queues/%2F/sourced');
+  none(troubles);
+});
+
+check('the form of a rule keeps and changes its type', async (world) => {
+  const { api, base } = world;
+  const { page, troubles } = await page_of(world, 'maker');
+  await api.call('PUT', 'queues/%2F/typed.q', { arguments: { 'x-queue-type': 'quorum' } });
+  await api.call('PUT', 'retry-rules/%2F/typed', { pattern: '^typed', 'apply-to': 'quorum_queues', type: 'failed', min: 1000 });
   await visit(page, base, 'retries?tab=rules');
   await button(page, 'Change typed').click();
   equal(await top_dialog(page).getByLabel('Type').inputValue(), 'failed', 'the stored type');

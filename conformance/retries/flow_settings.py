@@ -155,7 +155,7 @@ def test_f2_a_breaker_and_strict_order_follow_the_retries_of_any_source(api: Api
     assert state() == ("strict", 5, 0)
     api("DELETE", "q/retry", status=204)
     assert state() == ("keep", None, 2)
-    assert api.flow("q")["skipped"][1] == {"setting": "breaker_failures", "reason": "breaker_failures requires retries"}
+    assert {"setting": "breaker_failures", "reason": "breaker_failures requires retries"} in api.flow("q")["skipped"]
     api.rule("r", "q", delays="1s")
     assert state() == ("strict", 5, 0)
 

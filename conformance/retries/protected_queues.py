@@ -250,8 +250,8 @@ def test_whatever_changes_a_protected_limit_or_target_says_so(site):
     for more in ["--dry-run"], []:
         contains(site.run("retry_rule_set", "slow", "^q", "--min", "5s", *more)[0], "what protect adds for 1 queue")
     policy = '{"dead-letter-exchange": "amq.fanout"}'
-    assert "replaces" not in site.run("set_policy", "other", "^other$", policy)[1]
-    contains(site.run("set_policy", "letters", "^q$", policy)[1], "replaces the dead_letter_queue")
+    assert "taken" not in site.run("set_policy", "other", "^other$", policy)[1]
+    contains(site.run("set_policy", "letters", "^q$", policy)[1], "has taken dead_letter_queue from 1 queue: q")
 
 
 def test_protect_warns_of_a_worker_that_rejects_without_requeue(site):

@@ -40,4 +40,14 @@ ByteSpan rewrite_delivered_header(std::string& buffer, ByteSpan stored,
   return as_bytes(buffer);
 }
 
+ByteSpan with_acquired_count(std::string& buffer, ByteSpan header, uint32_t count) {
+  const auto view = PropertiesView::parse(header);
+  if (!view) return header;
+  thread_local std::string rewritten;
+  rewritten.clear();
+  append_with_number(rewritten, header, *view, "x-acquired-count", count);
+  buffer.swap(rewritten);
+  return as_bytes(buffer);
+}
+
 }  // namespace tarry

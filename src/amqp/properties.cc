@@ -135,7 +135,8 @@ void reset(PropertiesView& out) {
   out.body_size = 0;
   out.flags = 0;
   out.headers_offset = 0;
-  out.delivery_mode = out.priority = 0;
+  out.delivery_mode = 0;
+  out.priority.reset();
 }
 
 /// The properties that the flags name, one after the other.
@@ -146,7 +147,7 @@ bool parse_list(ByteSpan payload, uint16_t flags, PropertiesView& out, std::stri
   out.headers_offset = in.offset();
   if (flags & property_flag::headers) in.headers(out);
   if (flags & property_flag::delivery_mode) in.octet(out.delivery_mode);
-  if (flags & property_flag::priority) in.octet(out.priority);
+  if (flags & property_flag::priority) in.octet(out.priority.emplace());
   if (flags & property_flag::correlation_id) in.short_text(out.correlation_id);
   if (flags & property_flag::reply_to) in.short_text(out.reply_to);
   if (flags & property_flag::expiration) in.short_text(out.expiration);

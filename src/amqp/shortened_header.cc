@@ -15,8 +15,8 @@ namespace tarry {
 namespace {
 
 constexpr std::string_view kErrorHeader = "x-last-error", kHistoryHeader = "x-death",
-                           kCountHeader = "x-delivery-count", kFirstDeathPrefix = "x-first-death-",
-                           kLastDeathPrefix = "x-last-death-";
+                           kCountHeader = "x-delivery-count", kAcquiredHeader = "x-acquired-count",
+                           kFirstDeathPrefix = "x-first-death-", kLastDeathPrefix = "x-last-death-";
 /// Tells the client that the publisher's headers have changed. Its value is the original size.
 constexpr std::string_view kShortenedMark = "x-tarry-shortened-from";
 constexpr size_t kShortenedMarkBytes = 1 + kShortenedMark.size() + 1 + sizeof(int64_t);
@@ -57,8 +57,8 @@ size_t encoded_size(const HeaderEntries& entries, size_t text_bytes_max = SIZE_M
 
 bool is_set_by_broker(std::string_view name) {
   return name == kErrorHeader || name == kHistoryHeader || name == kCountHeader ||
-         name == kAttemptsHeader || name.starts_with(kFirstDeathPrefix) ||
-         name.starts_with(kLastDeathPrefix);
+         name == kAcquiredHeader || name == kAttemptsHeader ||
+         name.starts_with(kFirstDeathPrefix) || name.starts_with(kLastDeathPrefix);
 }
 
 /// Makes the headers that the broker sets fit into a number of bytes. Each step does nothing once
@@ -79,6 +79,7 @@ class BrokerHeaders {
     drop(kLastDeathPrefix);
     reduce_newest_death();
     drop(kHistoryHeader);
+    drop(kAcquiredHeader);
     drop(kCountHeader);
   }
 

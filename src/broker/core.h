@@ -109,6 +109,7 @@ struct Core {
     return !options.cluster_format || known_format >= format;
   }
   mutable std::atomic<uint32_t> known_format{0};  // Asking the cluster takes a lock.
+  std::atomic<bool> has_priority_lanes{false};    // Their mark has been stored.
 
   /// The desk of the calling shard; null on any other thread.
   ShardDesk* desk() const;

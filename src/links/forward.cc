@@ -33,7 +33,7 @@ PropertiesBuilder copy_of(const PropertiesView& view) {
   PropertiesBuilder copy;
   for (const TextProperty& one : kTextProperties) copy.*one.built = view.*one.viewed;
   if ((view.flags & property_flag::delivery_mode) != 0) copy.delivery_mode = view.delivery_mode;
-  if ((view.flags & property_flag::priority) != 0) copy.priority = view.priority;
+  copy.priority = view.priority;
   copy.timestamp = view.timestamp;
   return copy;
 }

@@ -29,7 +29,7 @@ Answer gone_answer(const QueueContext& queue) {
 auto settings_at_rest(const QueueSettings& s) {
   return std::tie(s.message_ttl_ms, s.expires_ms, s.max_length, s.max_length_bytes, s.overflow,
                   s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once,
-                  s.flow);
+                  s.limits_waiting, s.flow);
 }
 
 QueueSettings with_revision(QueueSettings settings, uint32_t revision) {

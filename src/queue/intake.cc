@@ -196,14 +196,17 @@ bool Intake::release(bool after_pass) {
 /// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25). The
 /// first also holds for an operator's move, because making room for it would lose another message.
 Intake::Room Intake::check_room(const PublishRequest& request) {
-  if (!would_overflow(queue_.settings(), lanes_, request.body.size())) return Room::enough;
+  const Length waiting = waiting_.limited(), needed = waiting + Length{1, request.body.size()};
+  if (!would_overflow(queue_.settings(), lanes_, needed)) return Room::enough;
   // A feed sends only what the queue has asked for, and a refusal would break its order. It takes
   // all room while its stream has a backlog, so no other move could ever find any.
   if ((request.origin || request.hops > 0) && queue_.settings().overflow == Overflow::hold_feed)
     return Room::enough;
   const uint64_t ready = lanes_.unpaced();
   const bool before_pass = ready == 0 || published_at_pass_ != queue_.counts[Figure::published];
-  const bool served_first = deliveries_.come_first(before_pass);
+  // No consumer can make room in a queue that is full of waiting messages.
+  const bool served_first = (waiting.count == 0 || !overflows(queue_.settings(), needed)) &&
+                            deliveries_.come_first(before_pass);
   // There is no need to wait if one consumer is about to take this message and all before it.
   const Consumer* next = consumers_.next();
   if (served_first && (!queue_.flow || queue_.flow->lets_all_pass()) &&

@@ -4,6 +4,7 @@
 
 #include "queue/awake_queue.h"
 #include "queue/jobs/waiting_action.h"
+#include "tarrymq/storage/store.h"
 
 namespace tarry {
 namespace {
@@ -30,8 +31,10 @@ void recover_lane(const QueueParts& parts, uint8_t number, std::unique_ptr<Messa
 void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
   queue_.refresh_time();
   backlog_.begin_recovery();
-  for (uint16_t priority = 0; priority <= queue_.identity.max_priority; ++priority) {
-    const auto number = static_cast<uint8_t>(priority);
+  std::vector<uint8_t> numbers =
+      queue_.store.store().further_lanes(queue_.id, lanes_.last_number());
+  numbers.insert(numbers.begin(), 0);
+  for (const uint8_t number : numbers) {
     auto log = lanes_.recover_log(
         number, [this](const auto& park) { waiting_.count_in_batch(park); },
         [&](const RecoveredDying& dying) { dead_letters_.recover_held(number, dying); });

@@ -81,8 +81,9 @@ void AwakeQueue::deliver_and_trim() {
   } while (intake_.holds_commands() && intake_.release(true));
   if (expiry_.take_postponed_expiry()) retime_waiting(parts());
   if (waiting_.take_clock_step()) retime_waiting(parts());
+  const Length crowding = waiting_.crowding();
   if (!waits && !refuses_when_full(queue_.settings()))
-    drop_overflow(queue_, lanes_, work_, dead_letters_);
+    drop_overflow(queue_, lanes_, crowding, work_, dead_letters_);
 }
 
 void AwakeQueue::end_turn_of_withdrawals() {

@@ -22,6 +22,7 @@
 #include "session/publish/unproven.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/runtime/lazy_container.h"
 #include "tarrymq/session/connection_list.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -80,13 +81,13 @@ class Channel {
   /// The instant at which a delivery has been out for longer than its queue allows
   /// (x-consumer-timeout); none: never.
   std::optional<SteadyTime> next_timeout() const;
-  /// Closes the channel if that instant is there.
-  void check_timeouts(SteadyTime now);
+  /// Takes back the late deliveries, or closes the channel. Returns false if some are left.
+  bool check_timeouts(SteadyTime now);
   /// Pauses or resumes the consumer, as its channel and its connection require now.
   void pause_consumer(Consumer& consumer);
   void flush_confirms();
-  /// Returns a delivery that the client cannot have received, without counting an attempt.
-  void take_back_unsent(uint64_t tag);
+  /// Returns a delivery to its queue, although the client has not settled it.
+  void take_back(uint64_t tag, Outcome outcome);
   /// What was put off to the end of the turn: credit, commits, confirms, figures.
   void end_turn();
 
@@ -319,6 +320,8 @@ class Channel {
   bool coming_back_ = false;
   std::optional<SteadyTime> timed_out_at_;  // closing because of it
   bool consumer_timeouts_ = false;          // a consumer came with one of its own
+  uint64_t last_timed_out_tag_ = 0;         // Up to this one, an unknown tag is no error.
+  LazyContainer<std::map<ConsumerId, uint64_t>> timeouts_of_cancelled_;  // in ms
   uint32_t convoy_ = 0;                     // of its publishes with confirms (kConvoyKey)
   std::string last_queue_;
   std::string only_queue_;  // If it is set, all publishes go there (kOnlyQueueArgument).

@@ -164,6 +164,24 @@ Position FailureLog::with_offset(Position position) const {
   return position;
 }
 
+uint32_t FailureLog::failures(const Position& position, uint32_t counter) const {
+  const Segment* segment = log_.find(position.segment);
+  const uint32_t stored =
+      segment && segment->failures ? segment->failures->counts.get(position.ordinal) : 0;
+  return stored == 0 ? counter : std::min(stored - 1, counter);
+}
+
+void FailureLog::set_failures(const Run& run, uint32_t failures, uint32_t counter) const {
+  Segment* segment = log_.find(run.first.segment);
+  if (!segment ||
+      (failures == counter && (!segment->failures || segment->failures->counts.empty())))
+    return;
+  segment->make_failures().counts.set({run.first.ordinal, run.count}, failures + 1);
+  if (!log_.writes_events()) return;
+  put_raise(segment->next_event(), {run.first.ordinal | kFailuresBit, run.count}, failures + 1);
+  log_.touch(*segment, true);
+}
+
 void FailureLog::note_due(const Position& position, uint32_t count) const {
   Segment* segment = log_.find(position.segment);
   if (!segment || !segment->failures) return;

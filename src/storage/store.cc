@@ -5,6 +5,7 @@
 #include <future>
 
 #include "storage/files/data_directory.h"
+#include "storage/files/file_calls.h"
 #include "storage/replication/change_log.h"
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/rocks_check.h"
@@ -276,6 +277,25 @@ Result<std::vector<QueueId>> Store::queue_directories() {
   std::ranges::sort(ids, {}, &QueueId::value);
   ids.erase(std::unique(ids.begin(), ids.end()), ids.end());
   return ids;
+}
+
+std::vector<uint8_t> Store::further_lanes(QueueId id, uint8_t last) const {
+  std::vector<uint8_t> lanes;
+  if (last == 0) return lanes;
+  const std::string directory = queue_directory(id);
+  const auto entries = list_if_present(impl_->files, directory);
+  const auto& held = impl_->inventory.held();
+  for (unsigned number = 1; number <= last; ++number) {
+    const auto lane = static_cast<uint8_t>(number);
+    const std::string name = std::to_string(number);
+    // Opening the log reports a directory that cannot be read, and files that have vanished.
+    if (!entries || std::ranges::count(*entries, name, &DirectoryEntry::name) > 0 ||
+        impl_->inventory.of(directory + "/" + name) ||
+        held.lower_bound({id.value, lane, 0}) != held.upper_bound({id.value, lane, UINT32_MAX}) ||
+        !impl_->barrier->journal().index().segments_of(id.value, lane).empty())
+      lanes.push_back(lane);
+  }
+  return lanes;
 }
 
 void Store::remove_queue_directory(QueueId id, Task removed) {

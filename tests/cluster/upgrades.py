@@ -65,6 +65,31 @@ def test_duplicates_reach_the_trash_once_the_upgrade_is_finished() -> None:
     run_apart(case)
 
 
+def test_strict_priorities_and_retry_policies_wait_until_the_upgrade_is_finished() -> None:
+    def publish(node: Node, *priorities: int) -> None:
+        for priority in priorities:
+            node.api("exchanges/%2F/amq.default/publish", {
+                "routing_key": "q", "payload": str(priority), "payload_encoding": "string",
+                "properties": {"priority": priority}})
+
+    def case(cluster: Cluster) -> None:
+        _, (leader, follower) = start_in_format(cluster, OLDER_FORMAT)
+        policy = "set_policy", "p", "^jobs", '{"protect": true}'
+        leader.api("queues/%2F/q", {"durable": True, "arguments": {"x-queue-type": "quorum"}}, "PUT")
+        publish(leader, 1, 5, 4, 9)
+        assert "finish-upgrade" in cluster.ctl(leader, *policy).stdout and can_go_back(leader)
+        cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+        cluster.ctl_ok(leader, *policy)
+        publish(leader, 0, 3, 20, 6)
+        cluster.hand_over(follower)
+        taken = follower.api("queues/%2F/q/get", {"count": 9, "ackmode": "ack_requeue_false", "encoding": "auto"})
+        assert [int(one["payload"]) for one in taken] == [5, 9, 20, 6, 1, 4, 3, 0]
+        follower.api("queues/%2F/jobs", {"durable": True}, "PUT")
+        assert follower.api("queues/%2F/jobs/settings")["retries"]
+
+    run_apart(case)
+
+
 def test_a_cluster_goes_back_after_finish_upgrade_with_all_confirmed_messages() -> None:
     def case(cluster: Cluster) -> None:
         ledger, (leader, follower) = start_in_format(cluster, OLDER_FORMAT)

@@ -81,7 +81,7 @@ def test(case: Callable[[Broker, Client], None], killed: bool, broker: Broker) -
     client.declare(1, "jobs", {"x-delayed-retry-min": 1, **QUORUM})
     client.confirm(1)
     for number in range(BACKLOG):
-        send(client, "jobs", b"%d" % number, number % 5)
+        send(client, "jobs", b"%d" % number, 4 - number // 5)
     case(broker, client)
     until(lambda: client.depth(1, "jobs") == BACKLOG + 1, "the urgent message is ready")
     send(client, "jobs", b"%d" % BACKLOG, 0)   # Its confirm shows that everything before it is on the disk.

@@ -416,6 +416,23 @@ def spare(shop: Ledger) -> Object:
     return {"/api/messages/shop?queue=twice&state=discarded": {"items": duplicates}}
 
 
+def rank(shop: Ledger) -> Object:
+    """Stores a quorum queue with priorities, a policy's retries and a count of failures. Returns what the API shows."""
+    keys = {"delayed-retry-type": "failed", "delayed-retry-min": 2_000_000_000}
+    for name, definition in ("ranked", keys), ("guarded", {"protect": "true", "dead-letter-queue": "dead"}):
+        shop.broker.api(f"queues/shop/{name}", {"durable": True, "arguments": {"x-queue-type": "quorum"}}, "PUT")
+        shop.broker.api(f"policies/shop/{name}", {"pattern": f"^{name}$", "definition": definition}, "PUT")
+    nacked = shop.publish("ranked", "nacked twice", priority=31)
+    for _ in range(2):
+        shop.channel.basic_nack(shop.take("ranked"))
+    nacked["headers"] = {"x-acquired-count": L(2)}
+    for priority in 0, 9, None, 3, 20:
+        shop.publish("ranked", f"priority {priority}", priority=priority)
+    shop.ready["ranked"].sort(key=lambda message: -message.get("priority", 4))
+    return {"/api/queues/shop/ranked/retry": {"enabled": True, "effective": {"type": "failed", "min": 2_000_000_000}},
+            "/api/queues/shop/guarded/settings": {"settings": {"breaker_failures": {"value": 5, "source": "policy"}}}}
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -535,6 +552,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         answers.update(trash(shop))
         answers.update(discard(shop))
         answers.update(spare(shop))
+        answers.update(rank(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {

@@ -56,3 +56,19 @@ def test_a_backlog_that_0_21_would_lose_is_an_obstacle_until_it_is_consumed(
         assert going_back(broker.data, "0.22").returncode == 0
         assert channel.basic_get("q", auto_ack=True)[2] == b"backlog"
     until(lambda: going_back(broker.data, "0.21").returncode == 0, "nothing stands in the way")
+
+
+def test_format_17_is_an_obstacle_only_where_it_is_used(broker: Broker) -> None:
+    def publish(priority: int) -> None:
+        broker.api("exchanges/%2F/amq.default/publish", {
+            "routing_key": "q", "payload": "", "payload_encoding": "string", "properties": {"priority": priority}})
+
+    broker.start().api("queues/%2F/q", {"durable": True, "arguments": {"x-queue-type": "quorum"}}, "PUT")
+    publish(4)
+    broker.api("policies/%2F/p", {"pattern": "q", "definition": {"protect": True}}, "PUT")
+    refused = going_back(broker.data, "0.23")
+    assert refused.returncode == 1 and refused.stdout.startswith("policy 'p' in vhost '/': ")
+    broker.api("policies/%2F/p", method="DELETE")
+    assert going_back(broker.data, "0.23").returncode == 0
+    publish(5)
+    assert [going_back(broker.data, version).returncode for version in ("0.23", "0.24")] == [1, 0]

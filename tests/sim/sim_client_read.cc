@@ -137,6 +137,11 @@ void SimClient::on_delivery(const Incoming& in, bool got, bool ahead) {
   FieldTable headers;
   if (view && !view->headers.empty()) headers = *FieldTable::decode(view->headers);
   if (const FieldValue* count = headers.find("x-delivery-count")) seen.counter = count->integer();
+  seen.failures = seen.counter.value_or(0);
+  if (model_.queues()[copy.queue].quorum) {
+    const FieldValue* count = headers.find("x-acquired-count");
+    seen.counter = count ? count->integer() : seen.counter;
+  }
   read_death(headers, seen);
   const FieldValue* error = headers.find("x-last-error");
   if (error && error->text()) seen.error = *error->text();
@@ -158,7 +163,7 @@ void SimClient::on_delivery(const Incoming& in, bool got, bool ahead) {
   if (fresh && !got && view) {
     // Of one publisher and one priority: in the order of publishing.
     std::string key = consumer + " " + std::string(view->message_id.value_or("")) + " " +
-                      std::to_string(view->priority);
+                      std::to_string(view->priority.value_or(0));
     auto& last = last_fresh_[key];
     if (copy.number < last.first) {
       model_.fault(who() + " got " + std::to_string(copy.number) + " after " +

@@ -37,9 +37,9 @@ bool QueueSpec::waits(Return how) const {
     case RetryOn::failed:
       return how == Return::reject || how == Return::closed;
     case RetryOn::returned:
-      return how == Return::nack;
+      return how == Return::nack || (how == Return::recovered && quorum);
     case RetryOn::all:
-      return how != Return::recovered;
+      return how != Return::recovered || quorum;
   }
   return false;
 }
@@ -256,6 +256,10 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   if (spec.limit && spec.shows_counter() && counter > *spec.limit) {
     fault(name(key) + " delivered over the limit, counter " + std::to_string(counter));
   }
+  if (spec.quorum &&
+      (spec.tells_failures() ? seen.failures < copy.held_failures || seen.failures > counter
+                             : seen.failures != counter))
+    fault(name(key) + " delivered with " + std::to_string(seen.failures) + " failures");
   bool fit = false;
   for (size_t i = copy.uncertain ? 0 : copy.places.size() - 1; i < copy.places.size(); ++i) {
     fit = fit || fits(key, copy, copy.places[i], seen);
@@ -293,6 +297,7 @@ void Model::delivered(const CopyKey& key, const Seen& seen, uint64_t holder) {
   copy.unseen_base = unseen_[key.queue];
   copy.holder = holder;
   copy.held_counter = counter;
+  copy.held_failures = static_cast<uint32_t>(seen.failures);
   copy.touched = copy.delivery = ++events_;
   if (!seen.no_ack) return;
   copy.holder = 0;
@@ -326,8 +331,10 @@ Model::Place Model::after_counted_return(const CopyKey& key, const Copy& copy,
     place.earliest_ms += spec.capped(static_cast<double>(*how.delay_ms));
     place.latest_ms = place.earliest_ms;
   } else {
-    place.earliest_ms += spec.shortest_ms(counter);
-    place.latest_ms += spec.longest_ms(counter);
+    const bool fails = how.how != Return::nack && how.how != Return::recovered;
+    const uint32_t n = spec.tells_failures() ? std::max(copy.held_failures + fails, 1U) : counter;
+    place.earliest_ms += spec.shortest_ms(n);
+    place.latest_ms += spec.longest_ms(n);
   }
   place.longest_ms = place.latest_ms - now_ms;
   place.maybe_dead = spec.max_age_ms.has_value();  // its queue may look at it later

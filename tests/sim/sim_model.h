@@ -37,6 +37,10 @@ struct QueueSpec {
   uint8_t max_priority = 0;
   bool stores_every_message() const { return quorum || (retry_min > 0 && !transient); }
   bool shows_counter() const { return retry_min > 0 || limit || quorum; }
+  /// Whether only some returns are failures (retry-spec 55).
+  bool tells_failures() const {
+    return quorum && (retry_min == 0 || retry_type != RetryOn::rejections);
+  }
   /// As retry-spec 1 and 2 say, on purpose not by the broker's own function.
   uint64_t delay_ms(uint64_t n) const;
   /// With jitter (retry-spec 33).
@@ -56,7 +60,8 @@ struct CopyKey {
 };
 
 struct Seen {
-  std::optional<int64_t> counter;  // the header
+  std::optional<int64_t> counter;  // x-acquired-count, or else x-delivery-count
+  int64_t failures = 0;            // x-delivery-count
   bool redelivered = false, no_ack = false;
   uint64_t at_ms = 0;                     // when the broker's socket took it
   std::string death_queue, death_reason;  // the newest entry of x-death
@@ -222,7 +227,7 @@ class Model {
     std::optional<uint64_t> expires_ms;     // not before
     std::optional<uint64_t> expired_by_ms;  // it was in its queue by a checkpoint, so not after
     uint64_t holder = 0;                    // 0: with nobody
-    uint32_t held_counter = 0;
+    uint32_t held_counter = 0, held_failures = 0;
     uint64_t unseen_base = 0;
     bool met_departure = false;  // its queue may have given it to a consumer that had left
     uint64_t touched = 0;  // number of the last event

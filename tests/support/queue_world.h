@@ -115,6 +115,7 @@ struct Got {
   bool redelivered = false, show_counter = false;
   uint64_t published_ms = 0;
   std::string last_error = {};
+  uint32_t failures = 0;
 
   SettleRun run() const { return {{position, 1}, lane, counter, consumer, body.size()}; }
   FieldTable headers() const {
@@ -135,6 +136,7 @@ inline Got copy_of(ConsumerId consumer, const Delivery& d) {
   got.position = d.position;
   got.lane = d.lane;
   got.counter = d.counter;
+  got.failures = d.counter - d.spared;
   got.redelivered = d.redelivered;
   got.show_counter = d.show_counter;
   got.published_ms = d.record.published_ms;
@@ -194,6 +196,8 @@ struct RecordingSink final : DeliverySink {
 
 /// A dead-letter router that keeps the letters and answers what it is told to.
 struct RecordingLetters final : DeadLetterSink {
+  bool has_format_17 = true;
+  bool admit_priority_lane() override { return has_format_17; }
   std::map<uint64_t, TtlHistory> ttls;
   std::optional<TtlHistory> take_ttls(QueueId queue) override {
     return ttls.contains(queue.value) ? std::optional(ttls[queue.value]) : std::nullopt;
@@ -208,7 +212,8 @@ struct RecordingLetters final : DeadLetterSink {
     DeathReason reason;
     std::string exchange, header, body;
     std::vector<std::string> routing_keys, cycle_queues;
-    uint8_t hops, priority;
+    uint8_t hops;
+    std::optional<uint8_t> priority;
     bool persistent, has_delivery_count;
     Origin origin;
     std::vector<QueueId> already_in;
@@ -366,7 +371,7 @@ class QueueWorld : public ::testing::Test {
     std::optional<std::string> expiration{};
     FieldTable headers{};
     bool persistent = true;
-    uint8_t priority = 0;
+    std::optional<uint8_t> priority{};
     uint64_t publish_number = 0;
     std::string exchange = "ex", key = "key";
     uint8_t hops = 0;

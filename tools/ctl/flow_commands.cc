@@ -31,9 +31,9 @@ void show_flow(Session& session, const FlowCall& call) {
   Json flow = session.client().get(call.at("/flow"));
   if (session.format() == Format::json) return print_object(flow, Format::json);
   if (!flow["held"].is_null()) std::cout << cell(flow["held"]) << "\n";
-  const Json rule = at_path(flow, "rule.name");
+  const Json rule = at_path(flow, at_path(flow, "policy").is_null() ? "rule" : "policy");
   std::cout << "rule: " << (rule.is_null() ? "" : rule_names(flow) + " with ")
-            << settings_text(flow["rule"]) << "\n";
+            << settings_text(rule) << "\n";
   for (const char* key : {"declared", "override", "effective", "sources"})
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
   for (const char* key :

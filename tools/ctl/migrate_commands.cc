@@ -184,7 +184,7 @@ Json properties_of(const tarry::PropertiesView& p) {
   text("user_id", p.user_id);
   text("app_id", p.app_id);
   if (p.flags & tarry::property_flag::delivery_mode) out["delivery_mode"] = p.delivery_mode;
-  if (p.flags & tarry::property_flag::priority) out["priority"] = p.priority;
+  if (p.priority) out["priority"] = *p.priority;
   if (p.timestamp) out["timestamp"] = *p.timestamp;
   return out;  // its expiration was the delay, or of the wait queue: it has done its work
 }

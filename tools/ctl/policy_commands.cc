@@ -1,7 +1,11 @@
 // Policies, operator policies and parameters.
+#include <iostream>
+
 #include "ctl/command.h"
+#include "ctl/retry_settings.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/runtime/text.h"
+#include "tarrymq/runtime/version.h"
 
 namespace ctl {
 namespace {
@@ -11,6 +15,7 @@ constexpr const char* kPolicyGroup = "Policies and parameters";
 struct PolicyOptions {
   std::string name, pattern, definition, apply_to = "all";
   int priority = 0;
+  bool dry_run = false;
 };
 
 /// A value that begins like an object or a list is meant as JSON, so a mistake in it is an error.
@@ -29,6 +34,27 @@ void say_keys_without_effect(Session& session, const std::string& policy_path) {
     session.say(cell(key) + " is kept but has no effect on this broker");
 }
 
+/// Sets or removes a policy, and says what that does to queues.
+void change_policy(Session& session, const char* method, const std::string& at,
+                   const std::string& body, bool dry_run) {
+  Client& client = session.client();
+  // Any other broker would ignore the parameter, and make the change.
+  const Json overview = client.try_get("/api/overview", {{"columns", "product_version"}});
+  const bool has_dry_run = at_path(overview, "product_version") == tarry::kVersion;
+  if (dry_run && !has_dry_run)
+    throw Failure{kExitRefused, "--dry-run needs a broker of the same version as tarrymqctl"};
+  const Json preview =
+      has_dry_run ? client.call(method, at + "?dry_run=true", body).json() : Json();
+  if (!dry_run) client.call(method, at, body);
+  say_losses(session, preview, dry_run);
+  for (const Json& one : at_path(preview, "skipped"))
+    session.warn(text_at(one, "reason") + ": " + queues_text(one));
+  if (!dry_run) return;
+  if (session.format() == Format::json) return print_object(preview, Format::json);
+  print_changes(preview);
+  std::cout << "this was a dry run, and nothing was changed\n";
+}
+
 void add_policies(CLI::App& app, Session& session, bool is_operator) {
   auto o = std::make_shared<PolicyOptions>();
   const char* base = is_operator ? "operator-policies" : "policies";
@@ -39,16 +65,12 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                     "policies"
                   : "Sets a policy for all queues and exchanges whose names match a pattern",
       [=, &session](const std::string& vhost) {
-        session.client().send("PUT", path(base, vhost, o->name),
-                              {{"pattern", o->pattern},
-                               {"definition", json_object("definition", o->definition)},
-                               {"priority", o->priority},
-                               {"apply-to", o->apply_to}});
-        if (!session.client().last_header("Tarry-Settings-Lost").empty())
-          session.warn(
-              "its dead-letter exchange replaces the dead_letter_queue that a retry rule or "
-              "an override gives to some queues");
-        say_keys_without_effect(session, path(base, vhost, o->name));
+        const Json body{{"pattern", o->pattern},
+                        {"definition", json_object("definition", o->definition)},
+                        {"priority", o->priority},
+                        {"apply-to", o->apply_to}};
+        change_policy(session, "PUT", path(base, vhost, o->name), json_line(body), o->dry_run);
+        if (!o->dry_run) say_keys_without_effect(session, path(base, vhost, o->name));
       });
   add_required(*set, "name", o->name);
   add_required(*set, "pattern", o->pattern, "Regular expression that names must match");
@@ -61,9 +83,15 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                     ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
                     : "Kind of object to match: all, queues, exchanges, classic_queues, "
                       "quorum_queues or streams");
-  add_request(app, session, kPolicyGroup, is_operator ? "clear_operator_policy" : "clear_policy",
-              is_operator ? "Removes an operator policy" : "Removes a policy",
-              "DELETE " + std::string(base) + "/{vhost}/{name}", {{"name"}});
+  CLI::App* clear = add_command_in_vhost(
+      app, session, kPolicyGroup, is_operator ? "clear_operator_policy" : "clear_policy",
+      is_operator ? "Removes an operator policy" : "Removes a policy",
+      [=, &session](const std::string& vhost) {
+        change_policy(session, "DELETE", path(base, vhost, o->name), "", o->dry_run);
+      });
+  add_required(*clear, "name", o->name);
+  for (CLI::App* command : {set, clear})
+    command->add_flag("--dry-run", o->dry_run, "Say how queues would change, and change nothing");
 }
 
 }  // namespace

@@ -74,7 +74,8 @@ struct ScheduleOptions {
 void show_retry(Session& session, const std::string& vhost, const ScheduleOptions& o) {
   const Json retry = session.client().get(path("queues", vhost, o.queue) + "/retry");
   if (session.format() == Format::json) return print_object(retry, Format::json);
-  const Json rule = at_path(retry, "rule"), changes = at_path(retry, "override");
+  const Json rule = at_path(retry, at_path(retry, "policy").is_null() ? "rule" : "policy");
+  const Json changes = at_path(retry, "override");
   const bool dormant = !has_retries(retry) && !changes.empty() &&
                        !changes.contains("dead_letter_queue") &&
                        at_path(changes, "type") != "disabled";
@@ -94,6 +95,24 @@ void show_retry(Session& session, const std::string& vhost, const ScheduleOption
   show_so_far(session.client().get(path("queues", vhost, o.queue),
                                    {{"columns", "retry_stats,messages_waiting,trash_messages"}}));
   say_warnings(session, retry);
+}
+
+void show_settings(Session& session, const std::string& vhost, const ScheduleOptions& o) {
+  const Json answer = session.client().get(path("queues", vhost, o.queue) + "/settings");
+  if (session.format() == Format::json) return print_object(answer, Format::json);
+  Json rows = Json::array();
+  const auto add = [&rows](const std::string& name, const Json& one) {
+    const std::string reason = text_at(one, "reason");
+    rows.push_back({{"setting", name},
+                    {"value", value_text(name, one.at("value"))},
+                    {"source", source_text(one)},
+                    {"note", reason.empty() ? "" : "no effect: it " + reason}});
+  };
+  for (const auto& item : answer.at("settings").items()) add(item.key(), item.value());
+  for (const Json& one : answer.at("unused")) add(text_at(one, "setting"), one);
+  if (rows.empty()) session.say("the queue has no settings");
+  if (!rows.empty()) print_rows(rows, {"setting", "value", "source", "note"}, Format::table, true);
+  for (const Json& warning : answer.at("warnings")) session.warn(cell(warning));
 }
 
 void set_override(Session& session, const std::string& vhost, const ScheduleOptions& o) {
@@ -171,7 +190,10 @@ void add_schedules(CLI::App& app, Session& session) {
       "retry_clear",
       "Removes the override, so that only the queue's arguments and its retry rule apply",
       clear_override);
-  for (CLI::App* command : {show, set, clear}) add_required(*command, "queue", o->queue);
+  CLI::App* all = commands.add("queue_settings",
+                               "Shows every setting of a queue with its source, such as a policy",
+                               show_settings);
+  for (CLI::App* command : {show, set, clear, all}) add_required(*command, "queue", o->queue);
   add_setting_options(*set, tarry::kRetryRows, o->settings);
   o->dead_letters.add_to(*set);
   CLI::App* preview =

@@ -54,19 +54,6 @@ void print_notable_queues(const Json& rule) {
                        "queues whose own dead-letter exchange takes precedence");
 }
 
-/// `answer` is that of a dry run.
-void say_losses(const Session& session, const Json& answer, bool dry_run) {
-  constexpr size_t kNamesShownMax = 10;
-  for (const Json& loss : at_path(answer, "losses")) {
-    Json names = loss.at("queue_names");
-    if (names.size() > kNamesShownMax) names.erase(names.begin() + kNamesShownMax, names.end());
-    const uint64_t count = number_at(loss, "queues");
-    session.warn(std::string(dry_run ? "this would take " : "this has taken ") +
-                 text_at(loss, "settings") + " from " + counted(count, "queue") + ": " +
-                 cell(names) + (count > names.size() ? " and more" : ""));
-  }
-}
-
 bool gives_retries(const Json& rule) {
   return (rule.contains("min") || rule.contains("delays")) && at_path(rule, "type") != "disabled";
 }
@@ -118,6 +105,7 @@ void print_rule_dry_run(const Json& rule) {
                       "covered queues whose dead letters reach no queue", "reason");
   print_queue_section(rule, "queue_names_without_dead_letter_exchange",
                       "covered queues without a dead-letter exchange");
+  print_changes(rule);
   print_rule_totals(rule, true);
   std::cout << "this was a dry run, and nothing was changed\n";
 }
@@ -179,6 +167,7 @@ void clear_retry_rule(Session& session, const std::string& vhost, const RuleOpti
   const Json trial = session.client().call("DELETE", at + "?dry_run=true").json();
   if (!o.dry_run) session.client().remove(at);
   say_losses(session, trial, o.dry_run);
+  if (o.dry_run) print_changes(trial);
   if (o.dry_run) return session.say("this was a dry run, and nothing was changed");
   if (!dead.empty())
     session.say("no more dead letters go to queue '" + dead +

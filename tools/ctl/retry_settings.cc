@@ -118,13 +118,60 @@ Json put_settings(Session& session, const std::string& at, const Json& body,
 }
 
 std::string rule_names(const Json& settings) {
-  const std::string rule = text_at(settings, "rule.name"), below = text_at(settings, "protection");
-  return printable("'" + rule + (below.empty() || below == rule ? "'" : "' over '" + below + "'"));
+  const bool is_policy = !at_path(settings, "policy").is_null();
+  const std::string rule = text_at(settings, is_policy ? "policy.name" : "rule.name"),
+                    below = text_at(settings, "protection");
+  return printable((is_policy ? "policy '" : "'") + rule +
+                   (below.empty() || below == rule ? "'" : "' over '" + below + "'"));
 }
 
 void say_lost_settings(Session& session) {
   if (const std::string lost = session.client().last_header("Tarry-Settings-Lost"); !lost.empty())
     session.warn("the queue has lost " + lost);
+}
+
+std::string value_text(const std::string& setting, const Json& value) {
+  const SettingKey* key = find_setting(kRetryRows, setting);
+  if (!key) key = find_setting(kFlowRows, setting);
+  const bool is_time =
+      key ? key->values.type == ValueType::duration
+          : setting == "message-ttl" || setting == "expires" || setting == "consumer-timeout";
+  if (is_time && value.is_number() && value > 0) return tarry::duration_text(value.get<uint64_t>());
+  return value == "" ? "\"\"" : cell(value);
+}
+
+std::string source_text(const Json& setting) {
+  std::string source = text_at(setting, "source");
+  std::ranges::replace(source, '_', ' ');
+  const std::string name = text_at(setting, "source_name");
+  return name.empty() ? source : source + " '" + name + "'";
+}
+
+std::string queues_text(const Json& entry) {
+  constexpr size_t kNamesShownMax = 10;
+  Json names = entry.at("queue_names");
+  if (names.size() > kNamesShownMax) names.erase(names.begin() + kNamesShownMax, names.end());
+  const uint64_t count = number_at(entry, "queues");
+  return counted(count, "queue") + ": " + cell(names) + (count > names.size() ? " and more" : "");
+}
+
+void say_losses(const Session& session, const Json& answer, bool dry_run) {
+  for (const Json& loss : at_path(answer, "losses")) {
+    session.warn(std::string(dry_run ? "this would take " : "this has taken ") +
+                 text_at(loss, "settings") + " from " + queues_text(loss));
+  }
+}
+
+void print_changes(const Json& answer) {
+  for (const Json& change : at_path(answer, "changes")) {
+    const std::string setting = text_at(change, "setting");
+    const auto side = [&](const char* key) {
+      return change.at(key).is_null() ? "none" : value_text(setting, change.at(key).at("value"));
+    };
+    std::cout << setting << " would be " << side("after") << " instead of " << side("before")
+              << " for " << queues_text(change) << "\n";
+  }
+  if (at_path(answer, "changes_truncated") == true) std::cout << "there would be more changes\n";
 }
 
 std::string settings_text(const Json& settings) {

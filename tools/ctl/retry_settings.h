@@ -48,5 +48,15 @@ void print_schedule(const Json& answer);
 std::string rule_names(const Json& settings);
 /// Warns of the settings that the last request has taken from a queue.
 void say_lost_settings(Session& session);
+/// Returns a text such as "30s" for the value of a setting.
+std::string value_text(const std::string& setting, const Json& value);
+/// Returns a text such as "policy 'shop'" for an object with the fields source and source_name.
+std::string source_text(const Json& setting);
+
+// These take the answer of a dry run, or for the first an entry of one of its lists.
+
+std::string queues_text(const Json& entry);
+void say_losses(const Session& session, const Json& answer, bool dry_run);
+void print_changes(const Json& answer);
 
 }  // namespace ctl

@@ -32,4 +32,7 @@ inline ByteSpan delivered_header(std::string& buffer, ByteSpan stored,
   return rewrite_delivered_header(buffer, stored, counter, last_error);
 }
 
+/// Sets x-acquired-count (retry-spec 55). `header` may lie in `buffer`, and the result does.
+ByteSpan with_acquired_count(std::string& buffer, ByteSpan header, uint32_t count);
+
 }  // namespace tarry

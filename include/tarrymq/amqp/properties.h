@@ -34,7 +34,7 @@ struct PropertiesView {
   ByteSpan headers;           // the whole table with its length, empty if there is none
   size_t headers_offset = 0;  // where the table starts in the payload (or would start)
   uint8_t delivery_mode = 0;  // 0 if absent
-  uint8_t priority = 0;       // 0 if absent
+  std::optional<uint8_t> priority;
   std::optional<std::string_view> expiration, user_id, reply_to, content_type, content_encoding,
       correlation_id, message_id, type, app_id, cluster_id;
   std::optional<uint64_t> timestamp;

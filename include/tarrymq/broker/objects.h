@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "tarrymq/amqp/field_table.h"
+#include "tarrymq/broker/queue_setting.h"
 #include "tarrymq/broker/setting_values.h"
 #include "tarrymq/links/record.h"
 #include "tarrymq/queue/queue_figures.h"
@@ -93,29 +94,22 @@ struct Pause {
   uint64_t since_ms = 0;
   std::optional<uint64_t> until_ms{};
 };
-/// A queue's retry settings, and the three sources that they are merged from (retry-spec 43).
+/// A queue's settings with their sources, and what follows for its retries (retry-spec 43).
 struct RetryInfo {
+  std::vector<QueueSetting> settings;
   RetryOverride changes, declared, rule_settings;
-  std::string rule;      // name, "" if none
-  std::string obstacle;  // why the queue cannot have retries, "" if it can
-  std::string protection;  // the rule of `protect` that fills the gaps of `rule`, or ""
+  RetryOverride values;  // those in effect, without the dead-letter queue
+  std::string rule;      // the name of the rule or the policy that has `rule_settings`, or ""
+  bool is_policy = false;
+  std::string obstacle;    // why the queue cannot have retries, "" if it can
+  std::string protection;  // the rule or the policy with `protect` that fills the gaps, or ""
   bool enabled = false;
-  RetrySettings effective;                  // only meaningful when enabled
-  std::optional<uint64_t> effective_limit;  // policies included
-  bool limit_from_policy = false;
+  RetrySettings effective;  // only meaningful when enabled
   std::optional<std::string> dead_letter_exchange;
   std::string dead_letter_obstacle;  // why dead letters reach no queue despite an exchange, or ""
   std::vector<std::string> warnings;
-  // The dead-letter queue in effect, "override" or "rule", and the rule that has one. Each may be
-  // "".
-  std::string dead_letter_queue, dead_letter_source, dead_letter_rule;
-  bool holds_dead_letters = false;  // while no queue takes them
-
-  /// Returns the settings in effect, without the dead-letter queue.
-  RetryOverride effective_values() const;
-
-  /// Names where the effective value of the setting with this name comes from.
-  std::string_view source_of(std::string_view setting) const;
+  std::string dead_letter_queue, dead_letter_rule;  // in effect, and the rule that has one, or ""
+  bool holds_dead_letters = false;                  // while no queue takes them
 };
 struct RedriveRequest {
   std::string target;             // queue; "": the one that each died in last

@@ -30,7 +30,7 @@ struct DeadLetter {
   std::string_view header;                // content header payload
   Body body;
   bool persistent = false;
-  uint8_t priority = 0;
+  std::optional<uint8_t> priority{};
   uint8_t hops = 0;  // raised by this one
   bool has_delivery_count = false;
   bool one_target_only = false;  // see DeadLetterResult::several_targets
@@ -85,6 +85,8 @@ class DeadLetterSink {
                                                  const PropertiesView& /*properties*/) {
     return {};
   }
+  /// A quorum queue asks before it opens a lane for a priority, which older versions do not read.
+  virtual bool admit_priority_lane() { return true; }
   /// Returns null if queues have no trash.
   virtual TrashKeeper* trashes() { return nullptr; }
   /// Puts and erases places of a stream in one batch. `then` may be empty. It runs on this shard

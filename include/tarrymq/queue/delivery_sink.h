@@ -7,6 +7,7 @@
 #include <string_view>
 #include <variant>
 
+#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/runtime/ids.h"
 #include "tarrymq/storage/record.h"
@@ -24,9 +25,14 @@ struct Delivery {
       false;  // put x-delivery-count into the headers (retry-spec 14; never when counter is 0)
   std::string_view
       last_error;  // put x-last-error into the headers (retry-spec 35); "": no. Lives for the call
+  uint32_t spared = 0;         // So many of the earlier returns were no failures (retry-spec 55).
+  bool show_acquired = false;  // `counter` goes into x-acquired-count.
 
-  std::optional<uint32_t> shown_counter() const {
-    return show_counter ? std::optional(counter) : std::nullopt;
+  /// Returns the content header for a client, which is `stored` or lies in `buffer`.
+  ByteSpan header_to_send(std::string& buffer, ByteSpan stored) const {
+    const ByteSpan header = delivered_header(
+        buffer, stored, show_counter ? std::optional(counter - spared) : std::nullopt, last_error);
+    return show_acquired && counter > 0 ? with_acquired_count(buffer, header, counter) : header;
   }
 };
 

@@ -36,7 +36,7 @@ struct PublishRequest {
   ByteSpan header;  // The payload of the content header, with BCC hidden.
   Body body;        // For a quorum queue, it must not be in a transient file.
   bool persistent = false;  // A quorum queue takes it to be true.
-  uint8_t priority = 0;
+  std::optional<uint8_t> priority{};
   uint8_t hops = 0;
   uint32_t counter = 0;      // Earlier deliveries, if a redrive keeps the message's count.
   uint32_t ttl_ms = kNoTtl;  // From the expiration property.

@@ -33,6 +33,9 @@ struct QueueIdentity {
   /// The name of the delayed exchange, for a holding queue and its trash.
   std::string holds_for{};
   uint64_t initial_offset = 0;  // of a stream's first message
+
+  /// It has the priorities of RabbitMQ's quorum queues (retry-spec 54).
+  bool has_quorum_priorities() const { return type == QueueType::quorum && max_priority == 0; }
 };
 
 /// The settings that may change while a queue exists. The broker merges them from the arguments,
@@ -62,6 +65,8 @@ struct QueueSettings {
   bool ttl_from_policy = false, length_from_policy = false, expires_from_policy = false;
   Looks looks = Looks::at_nothing;
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
+  bool limits_only_failures = false;       // The delivery limit is the default one (retry-spec 55).
+  bool limits_waiting = false;             // The length limits count waiting messages too.
   std::optional<uint64_t> consumer_timeout_ms;
   std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream
   RetrySettings retry;  // only meaningful when retry_enabled

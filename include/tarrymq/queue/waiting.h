@@ -114,7 +114,7 @@ struct GivenMessage {
   uint32_t delivery_count = 0;  // deliveries so far
   std::string last_error;
   bool persistent = false;
-  uint8_t priority = 0;
+  std::optional<uint8_t> priority{};
 };
 
 }  // namespace tarry

@@ -85,6 +85,11 @@ class FailureLog {
   /// Returns whether the record has ever been parked, and whether it was planned the last time.
   bool has_waited(const Position& position) const;
   bool was_planned(const Position& position) const;
+  /// Returns how many of a record's `counter` returns were failures. All were, unless
+  /// set_failures() has said otherwise.
+  uint32_t failures(const Position& position, uint32_t counter) const;
+  /// Call this before the counters are raised. It stores nothing while both numbers stay equal.
+  void set_failures(const Run& run, uint32_t failures, uint32_t counter) const;
   /// The wait of a parked record is over, so it counts as ready.
   void note_due(const Position& position, uint32_t count = 1) const;
   /// Adds the offset of a record that is out, if the log still knows it. It forgets it once the

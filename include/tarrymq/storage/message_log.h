@@ -281,8 +281,6 @@ class MessageLog {
   /// record durable also covers the mark.
   void mark_urgent(const Position& position);
   bool is_urgent(const Position& position) const;
-  /// Returns how many records at the start of the run are as urgent as the first one.
-  uint32_t equally_urgent(const Run& run) const;
   /// Returns false if no fresh record is urgent.
   bool may_have_urgent() const { return may_have_urgent_; }
   /// Finds the first fresh record that is urgent. It may end a peek().

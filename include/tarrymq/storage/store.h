@@ -85,8 +85,11 @@ class Store {
 
   /// The directory of a queue's logs, `queues/<id as 16 hex digits>`; a lane's is below it.
   std::string queue_directory(QueueId id) const;
-  /// The same for a queue that is not durable, `transient/<id>`: what a former run left there is
-  /// removed at open.
+  /// Returns those of a durable queue's lanes from 1 to `last` that may have a log. It saves a
+  /// start from opening them all.
+  std::vector<uint8_t> further_lanes(QueueId id, uint8_t last) const;
+  /// The directory of a queue that is not durable, `transient/<id>`: what a former run left there
+  /// is removed at open.
   std::string transient_directory(QueueId id) const;
   /// The ids that have a directory of the first kind or data in the journal, in ascending order.
   /// Call it at the start, before the shards run.

@@ -29,7 +29,7 @@ struct Defined {
 };
 
 /// The broker that a file comes from. The values from `lavinmq` on are other brokers.
-enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4, rabbitmq_4_3 };
+enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4 };
 inline bool is_foreign(FileOrigin origin) { return origin >= FileOrigin::lavinmq; }
 
 /// What a file says about a vhost. An existing vhost keeps what the file does not mention.
@@ -54,12 +54,11 @@ struct ImportedPolicy {
   PolicyInfo info;
   bool for_operators;
   FileOrigin origin;
-  bool retries_without_limit;  // The file's broker has no default delivery limit for retries.
 };
 
 struct QueueDefinition {
   FileOrigin origin = FileOrigin::unknown;
-  bool retries_without_limit = false;  // as in ImportedPolicy
+  bool retries_without_limit = false;  // The file's broker has no default delivery limit for them.
   QueueDeclare declare;
   std::string type;  // RabbitMQ exports it beside the arguments, but ignores it in an import.
   std::optional<RetryOverride> retry_override;

@@ -298,7 +298,7 @@ class Export {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
           if (!is_exported(queue)) return;
           out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
-                         queue.arguments, *queue.retry_override, queue.flow().changes,
+                         queue.arguments, *queue.retry_override, *queue.flow_override,
                          queue.flow().exceptions});
         });
       });

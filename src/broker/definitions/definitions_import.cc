@@ -10,10 +10,9 @@
 #include "broker/definitions/imported_policies.h"
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/link_parameters.h"
-#include "broker/management/lost_settings.h"
 #include "broker/management/managers.h"
+#include "broker/management/preview.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_flow.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/in_force.h"
 #include "broker/vhost/declare.h"
@@ -146,12 +145,22 @@ class Import : public std::enable_shared_from_this<Import> {
 
   void note_losses() {
     std::map<std::string, RuleChange> changes;  // by vhost
-    for (const auto& rule : retry_rules_) {
-      if (rule.value) changes[rule.vhost].put.put(*rule.value);
-    }
+    const auto add = [&changes](const auto& prepared, auto edit) {
+      for (const auto& rule : prepared) {
+        if (rule.value) (changes[rule.vhost].*edit).put.put(*rule.value);
+      }
+    };
+    add(retry_rules_, &RuleChange::rules);
+    add(policies_, &RuleChange::policies);
+    add(operator_policies_, &RuleChange::operator_policies);
     for (const auto& [vhost, change] : changes) {
-      for (const auto& [settings, queues] : losses_by(core_, vhost, change)) {
-        note("vhost '" + vhost + "': the file's retry rules take " + settings + " from queue '" +
+      const bool has_policies =
+          !change.policies.put.empty() || !change.operator_policies.put.empty();
+      const std::string what = !has_policies              ? "retry rules"
+                               : change.rules.put.empty() ? "policies"
+                                                          : "policies and retry rules";
+      for (const auto& [settings, queues] : losses_of(core_, vhost, change)) {
+        note("vhost '" + vhost + "': the file's " + what + " take " + settings + " from queue '" +
              *queues.names.begin() + "'" +
              (queues.count > 1 ? " and " + std::to_string(queues.count - 1) + " more" : ""));
       }
@@ -203,8 +212,14 @@ class Import : public std::enable_shared_from_this<Import> {
                 if (!changed)
                   return note("policies and retry rules left out: " + changed.error().text);
                 changed_rules_.push_back(std::move(*changed));
+                if (!rules.retry_rules.empty()) vhosts_with_delays_.insert(vhost);
                 for (const auto& rule : rules.retry_rules)
                   want_dead_letter_queue(vhost, rule->info.settings);
+                for (const auto& policy : rules.policies) {
+                  if (!policy->rule) continue;
+                  vhosts_with_delays_.insert(vhost);
+                  want_dead_letter_queue(vhost, policy->rule->info.settings);
+                }
               });
   }
 
@@ -348,7 +363,9 @@ class Import : public std::enable_shared_from_this<Import> {
     const auto vhost = vhost_of(entry);
     if (!vhost || compare_if_exists(*vhost, entry)) return;
     leave_out_refused(declare.arguments, entry.label);
-    for (const std::string& hint : argument_hints(declare.arguments))
+    const bool gets_delays =
+        entry.value.retry_override || vhosts_with_delays_.contains(entry.vhost);
+    for (const std::string& hint : argument_hints(declare.arguments, gets_delays))
       note(entry.label + ": " + hint);
     for (const auto& [argument, value] : declare.arguments.entries) {
       const QueueArgument* row = find_queue_argument(argument);
@@ -400,8 +417,8 @@ class Import : public std::enable_shared_from_this<Import> {
     if (wanted.flow_override && !wanted.flow_override->empty()) {
       change("flow_override", [&](QueueEntry& queue, DefinitionBatch& batch) {
         set_flow_override(queue, *wanted.flow_override, batch);
-        for (const auto& [key, reason] : merge_flow(queue.identity(), queue).skipped) {
-          if (queue.flow().changes.find(key->name))
+        for (const auto& [key, reason] : resolve(queue.identity(), queue).skipped_flow()) {
+          if (queue.flow_override->find(key->name))
             note(entry.label + ": " + key->name + " is kept but has no effect: it " + reason);
         }
         return Result<void, PeerError>();
@@ -436,7 +453,8 @@ class Import : public std::enable_shared_from_this<Import> {
     if (wanted_override && *wanted_override != *existing->retry_override)
       note(entry.label + ": retry_override left out: the queue" + kKeepsItsSettings);
     const QueueFlow& flow = existing->flow();
-    if (entry.value.flow_override && !entry.value.flow_override->equivalent(flow.changes))
+    if (entry.value.flow_override &&
+        !entry.value.flow_override->equivalent(*existing->flow_override))
       note(entry.label + ": flow_override left out: the queue" + kKeepsItsSettings);
     const auto& exceptions = entry.value.exceptions;
     if (exceptions && (flow.exceptions ? *exceptions != *flow.exceptions : !exceptions->empty()))
@@ -483,6 +501,7 @@ class Import : public std::enable_shared_from_this<Import> {
   PreparedRules<Policy> policies_, operator_policies_;
   PreparedRules<RetryRule> retry_rules_;
   std::map<std::string, NewRules> rules_;  // by vhost
+  std::set<std::string> vhosts_with_delays_;
   std::vector<ChangedRules> changed_rules_;
   std::vector<Defined<QueueDefinition>> fed_queues_;
   std::map<std::pair<std::string, std::string>, Defined<std::string>> dead_letter_queues_;

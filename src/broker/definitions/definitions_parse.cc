@@ -83,12 +83,8 @@ FileOrigin origin_of(const json& file) {
     const json* value = in.find(key);
     if (!value) continue;
     const std::string text = value->is_string() ? value->get<std::string>() : value->dump();
-    char* rest = nullptr;
-    const long major = std::strtol(text.c_str(), &rest, 10);
-    const long minor = *rest == '.' ? std::strtol(rest + 1, nullptr, 10) : 0;
-    if (major == 3) return FileOrigin::rabbitmq_3;
-    return std::pair(major, minor) < std::pair(4L, 3L) ? FileOrigin::rabbitmq_4
-                                                       : FileOrigin::rabbitmq_4_3;
+    return std::strtol(text.c_str(), nullptr, 10) == 3 ? FileOrigin::rabbitmq_3
+                                                       : FileOrigin::rabbitmq_4;
   }
   const json* policies = in.find("policies");
   const auto mirrors = [](const json& one) {
@@ -392,8 +388,7 @@ class DefinitionsParser {
   }
 
   void add_policy(PolicyInfo info, bool for_operators) {
-    out_.file_policies.push_back(
-        {label_, std::move(info), for_operators, origin_, retries_without_limit_});
+    out_.file_policies.push_back({label_, std::move(info), for_operators, origin_});
   }
 
   void retry_rule(EntryReader& in) {

@@ -7,8 +7,7 @@
 #include "broker/definitions/sandbox.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_flow.h"
-#include "broker/policy/queue_retry.h"
+#include "broker/policy/retry_info.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/json_values.h"
@@ -147,9 +146,10 @@ json settings_json(const QueueSettings& settings) {
 /// The fields that a listing of queues has too mean the same as there.
 json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueEntry& entry) {
   const QueueIdentity& identity = entry.identity();
-  const QueueSettings settings = registry.effective(identity, entry);
+  const Resolved resolved = registry.resolve(identity, entry);
+  const QueueSettings& settings = resolved.settings;
   json out = json::object();
-  const auto put_name = [&out](const char* key, const std::string& name) {
+  const auto put_name = [&out](const char* key, std::string_view name) {
     if (!name.empty()) out[key] = name;
   };
   out["type"] = queue_type_name(identity.type);
@@ -157,22 +157,18 @@ json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueE
   out["auto_delete"] = identity.auto_delete;
   out["exclusive"] = identity.exclusive;
   out["arguments"] = to_json(entry.arguments);
-  put_name("policy", *entry.policy);
-  put_name("operator_policy", *entry.operator_policy);
-  out["effective_policy_definition"] = to_json(entry.definition);
-  if (const RetryRule* rule = ruling_retry_rule(identity, entry))
-    out["retry_rule"] = rule->info.name;
+  put_name("policy", name_of(entry.rules->policy));
+  put_name("operator_policy", name_of(entry.rules->operator_policy));
+  out["effective_policy_definition"] = to_json(entry.definition());
+  if (resolved.rule && !resolved.rule->is_of_policy()) out["retry_rule"] = resolved.rule->info.name;
   out["retry_enabled"] = settings.retry_enabled;
   out["keeps_jobs"] = settings.keeps_jobs;
   put_if_set(out, "delivery_limit", settings.delivery_limit);
   put_name("dead_letter_queue", dead_letter_way(entry).queue());
   out["settings"] = settings_json(settings);
   if (settings.retry_enabled)
-    out["retry"] = to_json(retry_info(registry, vhost, entry).effective_values());
-  if (entry.own_flow) {
-    const FlowValues flow = merge_flow(identity, entry).values;
-    if (!flow.empty()) out["flow"] = to_json(flow);
-  }
+    out["retry"] = to_json(retry_info(registry, vhost, entry, entry).values);
+  if (!resolved.flow.empty()) out["flow"] = to_json(resolved.flow);
   return out;
 }
 

@@ -2,7 +2,6 @@
 
 #include <set>
 
-#include "broker/policy/queue_retry.h"
 #include "tarrymq/runtime/text.h"
 
 namespace tarry {
@@ -63,7 +62,8 @@ void LavinmqRemains::look_at(const Core& core, const Queue& queue) {
   const auto entry = vhost ? vhost->find_queue(queue.name) : nullptr;
   if (!entry || entry->identity().type == QueueType::stream) return;
   const QueueIdentity& identity = entry->identity();
-  const QueueSettings settings = core.registry.effective(identity, *entry);
+  const Resolved resolved = core.registry.resolve(identity, *entry);
+  const QueueSettings& settings = resolved.settings;
   if (identity.durable) {
     if (!settings.stores_every_message && !stores_every_message(identity.type))
       transient_.add(queue);
@@ -73,8 +73,8 @@ void LavinmqRemains::look_at(const Core& core, const Queue& queue) {
       entry->arguments.find("x-delivery-limit"))
     return;
   limited_.later_ones = true;
-  if (settings.delivery_limit.value_or(kEndlessLimit) < kEndlessLimit &&
-      retry_info(core.registry, *vhost, *entry).source_of("limit") == "default")
+  if (const QueueSetting* limit = resolved.find("limit");
+      limit && limit->source == QueueSetting::Source::default_)
     limited_.add(queue);
 }
 

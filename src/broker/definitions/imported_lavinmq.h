@@ -1,7 +1,7 @@
 #pragma once
 
 // LavinMQ stores every message of a durable queue, and its retries have no default limit. An import
-// keeps both where it can, and names the rest (docs/reference/definitions.md). imported_retries.cc
+// keeps both where it can, and names the rest (docs/reference/definitions.md). imported_policies.cc
 // keeps the limit.
 
 #include <string>

@@ -1,12 +1,14 @@
 #include "broker/definitions/imported_policies.h"
 
 #include <algorithm>
+#include <array>
 #include <map>
 #include <set>
 #include <span>
 
 #include "broker/core.h"
 #include "broker/policy/queue_arguments.h"
+#include "broker/policy/retry_keys.h"
 #include "broker/vhost/declare.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/policy_keys.h"
@@ -14,7 +16,67 @@
 namespace tarry {
 namespace {
 
+/// A set of PolicyTarget.
+using PolicyTargets = unsigned;
+constexpr PolicyTargets target_bit(PolicyTarget target) {
+  return 1U << static_cast<unsigned>(target);
+}
+constexpr PolicyTargets kOnExchanges = target_bit(PolicyTarget::exchange),
+                        kOnClassic = target_bit(PolicyTarget::classic_queue),
+                        kOnQuorum = target_bit(PolicyTarget::quorum_queue),
+                        kOnStreams = target_bit(PolicyTarget::stream);
+
 constexpr PolicyTargets kOnQueues = kOnClassic | kOnQuorum;
+
+/// A policy as the broker that wrote the file understands it.
+struct FilePolicy : ImportedPolicy {
+  FieldTable kept{};  // the keys that a policy can have here
+  PolicyTargets targets = 0;
+  int64_t file_priority = 0;  // The one in `info` may have been raised to break a tie.
+  int64_t place = 0;          // Of two with the same priority, the lower place wins there.
+  Pattern pattern{};
+  std::vector<Pattern::Clue> clues{};
+  bool is_refused = false;  // It matches every name if its pattern is the reason.
+};
+using SharedFilePolicy = std::shared_ptr<const FilePolicy>;
+
+/// A queue of the file, with the policy and the operator policy that it has on the file's broker.
+struct FileQueue {
+  QueueDefinition* definition;
+  PolicyTarget there, here;  // The default type of a vhost can make them differ.
+  std::array<SharedFilePolicy, 2> policies{};
+
+  const std::string& name() const { return definition->declare.name; }
+};
+
+/// What a file has for one vhost. One thread uses it, and it borrows from the Definitions.
+struct FileVhost {
+  std::string name;
+  std::array<std::vector<SharedFilePolicy>, 2> policies;  // ordinary ones, and operator policies
+  std::vector<FileQueue> queues;
+};
+
+bool exists_here(const Core& core, const FileVhost& vhost, const FileQueue& queue) {
+  const std::shared_lock lock(core.registry.mutex);
+  return core.registry.find_queue(vhost.name, queue.name()) != nullptr;
+}
+
+/// Says whether `strong` can keep `weak` away from one of the targets.
+bool may_shield(const FilePolicy& strong, const FilePolicy& weak, PolicyTargets targets) {
+  const std::string_view a = strong.pattern.prefix(), b = weak.pattern.prefix();
+  return (weak.targets & targets) != 0 && outranks(strong, weak) &&
+         (a.starts_with(b) || b.starts_with(a));
+}
+
+/// Returns a text such as "queues 'a', 'b' and 7 more".
+std::string queues_in_words(const std::vector<std::string>& names) {
+  constexpr size_t kNamesMax = 20;
+  std::string text = names.size() == 1 ? "queue " : "queues ";
+  for (size_t i = 0; i < std::min(names.size(), kNamesMax); ++i)
+    text += (i == 0 ? "'" : ", '") + names[i] + "'";
+  if (names.size() <= kNamesMax) return text;
+  return text + " and " + std::to_string(names.size() - kNamesMax) + " more";
+}
 
 /// Returns the queues for which RabbitMQ skips a whole policy that has this key. These are the
 /// `unsupported_policies` of its queue types.
@@ -89,7 +151,8 @@ PolicyTargets targets_there(const FilePolicy& policy) {
 
 /// Returns the keys that have an effect on one of the targets.
 FieldTable keys_for(FieldTable keys, PolicyTargets targets) {
-  std::erase_if(keys.entries, [targets](const auto& entry) {
+  std::erase_if(keys.entries, [targets, all = keys](const auto& entry) {
+    if (is_retry_key(all, entry.first)) return (targets & kOnQueues) == 0;
     const QueueArgument* row = find_policy_key(entry.first, false);
     if (!row || row->has(QueueArgument::kNoEffect)) return true;
     if (entry.first == "alternate-exchange") return (targets & kOnExchanges) == 0;
@@ -269,14 +332,12 @@ class PolicyAdapter {
     if (parts.empty() && !policy.kept.empty())
       return note(policy,
                   " left out: " + why(policy) + ", so it applies to no queue" + spared(policy));
-    if (parts.empty() && policy.retries.empty())
-      return note(policy, " left out: none of its settings is supported");
+    if (parts.empty()) return note(policy, " left out: none of its settings is supported");
     std::string scope;
     for (const PolicyInfo& part : parts) {
       put(policy, part);
       scope += (scope.empty() ? "" : ", and as '" + part.name + "' ") + ("to " + part.apply_to);
     }
-    if (parts.empty()) return;
     if (policy.kept.empty()) {
       const std::vector<std::string>& names = ruled_[&policy];
       note(policy, " is kept with " + parts[0].definition.entries[0].first +
@@ -340,8 +401,7 @@ class PolicyAdapter {
     }
     const SharedFilePolicy rival = there_.winner(queue.name(), [&](const FilePolicy& one) {
       return &one != &policy && (one.targets & target) != 0 &&
-             one.file_priority >= policy.file_priority &&
-             (one.kept != policy.kept || one.retries != policy.retries);
+             one.file_priority >= policy.file_priority && one.kept != policy.kept;
     });
     if (rival && rival->file_priority == policy.file_priority && !rival->is_refused) {
       return warn(" where the old broker may choose '" + rival->info.name +
@@ -375,12 +435,8 @@ class PolicyAdapter {
 /// Takes the keys out of a policy that it cannot have here, and notes them.
 FilePolicy sort_keys(ImportedPolicy imported, std::vector<std::string>& notes) {
   FilePolicy policy{std::move(imported)};
-  policy.kept = policy.info.definition;
-  std::vector<RemovedKey> removed = take_retry_keys(policy);
   PolicyInfo rest = policy.info;
-  rest.definition = std::move(policy.kept);
-  std::ranges::move(remove_unknown_keys(rest, policy.for_operators), std::back_inserter(removed));
-  for (const RemovedKey& one : removed)
+  for (const RemovedKey& one : remove_unknown_keys(rest, policy.for_operators))
     notes.push_back(policy.label + ": " + one.key + " left out: " + one.reason);
   if (is_foreign(policy.origin) && rest.apply_to == "streams") rest.apply_to = "all";
   for (const std::string& key : policy_keys_without_effect(rest))
@@ -429,27 +485,31 @@ FileQueue file_queue(QueueDefinition& queue, const std::string& default_type) {
           policy_target(type)};
 }
 
+/// Gives an override to each new queue whose retries have no limit on the file's broker.
+void keep_endless_retries(const Core& core, const FileVhost& vhost, Definitions& all) {
+  const auto has_limit = [](const FieldTable& table, const char* key) {
+    return table.find(key) && table.find(key)->integer() != -1;
+  };
+  std::vector<std::string> names;
+  for (const FileQueue& queue : vhost.queues) {
+    QueueDefinition& definition = *queue.definition;
+    if (!definition.retries_without_limit || definition.retry_override ||
+        has_limit(definition.declare.arguments, "x-delivery-limit") ||
+        std::ranges::any_of(queue.policies, [&](const SharedFilePolicy& one) {
+          return one && has_limit(one->kept, "delivery-limit");
+        }))
+      continue;
+    const auto checked = check_queue(vhost.name, definition.declare, RetriesFrom::anywhere);
+    if (!checked || !checked->settings.retry_enabled || exists_here(core, vhost, queue)) continue;
+    definition.retry_override.emplace().limit = kEndlessLimit;
+    names.push_back(queue.name());
+  }
+  if (names.empty()) return;
+  all.notes.push_back("vhost '" + vhost.name + "': a retry override keeps the limit of the old " +
+                      "broker for " + queues_in_words(names));
+}
+
 }  // namespace
-
-bool exists_here(const Core& core, const FileVhost& vhost, const FileQueue& queue) {
-  const std::shared_lock lock(core.registry.mutex);
-  return core.registry.find_queue(vhost.name, queue.name()) != nullptr;
-}
-
-bool may_shield(const FilePolicy& strong, const FilePolicy& weak, PolicyTargets targets) {
-  const std::string_view a = strong.pattern.prefix(), b = weak.pattern.prefix();
-  return (weak.targets & targets) != 0 && outranks(strong, weak) &&
-         (a.starts_with(b) || b.starts_with(a));
-}
-
-std::string queues_in_words(const std::vector<std::string>& names) {
-  constexpr size_t kNamesMax = 20;
-  std::string text = names.size() == 1 ? "queue " : "queues ";
-  for (size_t i = 0; i < std::min(names.size(), kNamesMax); ++i)
-    text += (i == 0 ? "'" : ", '") + names[i] + "'";
-  if (names.size() <= kNamesMax) return text;
-  return text + " and " + std::to_string(names.size() - kNamesMax) + " more";
-}
 
 void adapt_policies(const Core& core, Definitions& all) {
   struct Content {
@@ -490,7 +550,7 @@ void adapt_policies(const Core& core, Definitions& all) {
       vhost.queues.push_back(file_queue(*queue, default_type));
     for (const bool for_operators : {false, true})
       PolicyAdapter(core, vhost, for_operators, all).adapt();
-    add_retry_rules(core, vhost, all);
+    keep_endless_retries(core, vhost, all);
   }
 }
 

@@ -64,22 +64,14 @@ std::shared_ptr<QueueHandle> hollow_queue(Shard& shard, QueueId id, QueueIdentit
   return std::make_shared<HollowQueue>(id, shard, std::move(profile));
 }
 
-/// Copies what was declared and set. It leaves out what follows from the policies and rules.
 void copy_queue(Core& core, Vhost& vhost, const QueueEntry& real) {
   auto entry = std::make_shared<QueueEntry>();
   const QueueId id = *core.next_queue_id(true);
   entry->handle = core.create_queue(id, real.identity(), {});
+  static_cast<QueueInputs&>(*entry) = real;
   entry->durable = real.durable;
-  entry->arguments = real.arguments;
-  entry->declared = real.declared;
-  entry->retry_override = real.retry_override;
   entry->exclusive_owner = real.exclusive_owner;
-  if (real.own_flow) {
-    QueueFlow& flow = entry->changed_flow();
-    flow.declared = real.own_flow->declared;
-    flow.changes = real.own_flow->changes;
-    flow.exceptions = real.own_flow->exceptions;
-  }
+  if (real.own_flow) entry->changed_flow().exceptions = real.own_flow->exceptions;
   if (Exchange* exchange = vhost.find_exchange(real.identity().holds_for))
     exchange->set_holding_queue(id);
   vhost.add_queue(std::move(entry));
@@ -142,10 +134,8 @@ void copy_registry(const Core& real, Core& core) {
 void apply_copied_rules(Vhost& vhost) {
   vhost.refresh_rule_targets();
   for (const auto& named : vhost.exchanges_by_name) Registry::refresh_policy(vhost, *named.second);
-  for (const auto& [name, entry] : vhost.queues_by_name) {
-    Registry::refresh_policy(vhost, entry->identity(), *entry);
-    Registry::refresh_retry_rule(vhost, entry->identity(), *entry);
-  }
+  for (const auto& [name, entry] : vhost.queues_by_name)
+    Registry::refresh_rules(vhost, entry->identity(), *entry);
 }
 
 }  // namespace

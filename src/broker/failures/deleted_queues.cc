@@ -36,7 +36,7 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
     const auto edit = [this, &old](QueueEntry& entry,
                                    DefinitionBatch& batch) -> Result<void, PeerError> {
       if (entry.identity().type == QueueType::stream || !entry.retry_override->empty() ||
-          !entry.flow().changes.empty())
+          !entry.flow_override->empty())
         return {};
       core_.registry.find_vhost(vhost_)->set_override(entry, old.retry_override);
       set_flow_override(entry, old.flow_override, batch);

@@ -52,8 +52,10 @@ Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login*
   };
   // With all three rights, the user could also fill the queue through an exchange of the same name.
   const bool is_own = on_queue(Right::configure) && on_queue(Right::write) && on_queue(Right::read);
-  if (auto right = check_right(vhost, login, Right::write, "exchange", ""); !right && !is_own)
-    return right;
+  if (auto right = check_right(vhost, login, Right::write, "exchange", ""); !right && !is_own) {
+    return PeerError::access_refused(right.error().text + "; the dead-letter queue '" + queue +
+                                     "' needs that, or all three permissions on it");
+  }
   const auto entry = vhost.find_queue(queue);
   if (auto right = on_queue(Right::configure); !right && !entry) return right;
   if (const std::string_view kind = entry ? short_lived_kind(*entry) : ""; !kind.empty()) {
@@ -65,6 +67,40 @@ Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login*
                      "' go on to queue '" + circle +
                      "', so they would move in a circle; name another queue, or keep one of "
                      "the two out of the rules and overrides");
+}
+
+Result<void, PeerError> check_rule_target(const Core& core, const Login& login,
+                                          const RetryRule& rule, const RuleChange& change) {
+  const RetryRuleInfo& info = rule.info;
+  const auto& target = info.settings.dead_letter_queue;
+  if (!target) return {};
+  const std::shared_lock lock(core.registry.mutex);
+  const auto vhost = core.registry.find_vhost(info.vhost);
+  if (!vhost) return no_vhost(info.vhost);
+  SharedRetryRule old = vhost->retry_rules.find(info.name);
+  if (rule.is_of_policy()) {
+    const SharedPolicy policy = vhost->policies.find(info.name);
+    const bool has_same_reach =
+        policy && policy->info.apply_to == change.policies.put.find(info.name)->info.apply_to;
+    old = has_same_reach ? policy->rule : nullptr;
+  }
+  // A change of the other settings sends no dead letter anywhere new.
+  if (old && old->spares(*target) && old->info.pattern == info.pattern &&
+      old->info.priority == info.priority && old->info.apply_to == info.apply_to &&
+      old->info.except == info.except)
+    return {};
+  return check_dead_letter_queue(*vhost, &login, *target,
+                                 queue_leading_to(*vhost, *target, *target, &change));
+}
+
+void put_with_target(Core& core, const Login& login, const std::string& vhost,
+                     const RetryRule* rule, NewRules rules, Answer<bool> answer) {
+  const auto store = [&core, vhost, rules = std::move(rules),
+                      answer = std::move(answer)](const Result<void, PeerError>& ready) {
+    ready ? put_rules(core, vhost, rules, answer) : answer(ready.error());
+  };
+  if (!rule || !gives_target(*rule)) return store({});
+  provide_dead_letter_queue(core, login, vhost, *rule->info.settings.dead_letter_queue, store);
 }
 
 void provide_dead_letter_queue(Core& core, const Login& login, const std::string& vhost,

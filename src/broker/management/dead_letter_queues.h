@@ -6,6 +6,8 @@
 #include <string>
 
 #include "broker/management/managers.h"
+#include "broker/policy/rule_changes.h"
+#include "broker/policy/rule_choice.h"
 
 namespace tarry {
 
@@ -14,6 +16,14 @@ namespace tarry {
 Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login* login,
                                                 const std::string& queue,
                                                 const std::string& circle);
+
+/// Does that for the dead-letter queue of a rule that is part of `change`. It takes the lock
+/// itself.
+Result<void, PeerError> check_rule_target(const Core& core, const Login& login,
+                                          const RetryRule& rule, const RuleChange& change);
+/// Provides the dead-letter queue of `rule`, which may be null, and then sets the rules.
+void put_with_target(Core& core, const Login& login, const std::string& vhost,
+                     const RetryRule* rule, NewRules rules, Answer<bool> answer);
 
 /// Declares the durable queue if it is missing. Any thread may call this, and the answer comes on
 /// the first shard.

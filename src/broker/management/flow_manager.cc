@@ -1,7 +1,5 @@
 #include "broker/auth/access.h"
 #include "broker/management/managers.h"
-#include "broker/policy/queue_flow.h"
-#include "broker/policy/queue_retry.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/queue/setting_table.h"
@@ -22,17 +20,16 @@ Result<void, PeerError> check_group_key(const std::string& key) {
 }
 
 Result<void, PeerError> check_has_groups(const QueueEntry& entry) {
-  if (merge_flow(entry.identity(), entry).has_groups()) return {};
+  if (resolve(entry.identity(), entry).has_groups()) return {};
   if (entry.identity().type == QueueType::stream)
     return not_on_streams(entry.identity().name, entry.identity().vhost, "groups");
   return bad_request(queue_of(entry) + " has no groups: set group_by first");
 }
 
 Result<void, PeerError> check_flow_override(const QueueEntry& entry, const FlowValues& changes) {
-  const bool retries = has_retries(entry.identity(), entry, *entry.retry_override);
-  const MergedFlow merged =
-      merge_flow(entry.identity(), entry, retries, changes, entry.flow().rule.get());
-  for (const auto& [key, reason] : merged.skipped) {
+  QueueInputs trial = static_cast<const QueueInputs&>(entry);
+  trial.flow_override = SharedValue(changes);
+  for (const auto& [key, reason] : resolve(entry.identity(), trial).skipped_flow()) {
     if (changes.find(key->name))
       return bad_request("on " + queue_of(entry) + ", " + key->name + " " + reason);
   }
@@ -41,23 +38,26 @@ Result<void, PeerError> check_flow_override(const QueueEntry& entry, const FlowV
 
 FlowInfo flow_info(const QueueEntry& entry, const Clock& clock) {
   const QueueFlow& flow = entry.flow();
-  MergedFlow merged = merge_flow(entry.identity(), entry);
+  const ChosenRules& rules = *entry.rules;
+  Resolved resolved = resolve(entry.identity(), entry);
   size_t paused_keys = 0;
-  if (flow.exceptions && merged.has_groups()) {
+  if (flow.exceptions && resolved.has_groups()) {
     for (const auto& [key, exception] : *flow.exceptions) paused_keys += exception.paused;
   }
-  return {flow.changes,
-          flow.declared,
-          flow.rule_values(),
-          std::move(merged.values),
-          flow.rule ? flow.rule->info.name : "",
-          std::move(merged.skipped),
+  return {*entry.flow_override,
+          *entry.declared_flow,
+          rules.flow_values(),
+          resolved.flow,
+          std::string(name_of(rules.flow)),
+          resolved.skipped_flow(),
           clock.wall_now().floor_ms() < flow.pause_ends_ms() ? flow.pause : std::nullopt,
           flow.exceptions ? flow.exceptions->size() : 0,
           paused_keys,
           {},
           {},
-          flow.protection ? flow.protection->info.name : ""};
+          std::string(name_of(rules.protection)),
+          rules.flow && rules.flow->is_of_policy(),
+          std::move(resolved.values)};
 }
 
 class FlowManager final : public FlowOperations {
@@ -173,7 +173,8 @@ class FlowManager final : public FlowOperations {
 }  // namespace
 
 void set_flow_override(QueueEntry& entry, const FlowValues& changes, DefinitionBatch& batch) {
-  entry.changed_flow().changes = changes;
+  entry.flow_override = SharedValue(changes);
+  ++entry.revision;
   definition::put_queue(entry, batch);
 }
 

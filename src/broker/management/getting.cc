@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -21,8 +20,8 @@ GotMessage got_message(const Delivery& delivery, uint64_t still_ready) {
   message.redelivered = delivery.redelivered;
   message.message_count = still_ready;
   std::string buffer;
-  message.header = as_text(delivered_header(buffer, without_hidden_headers(delivery.record.header),
-                                            delivery.shown_counter(), delivery.last_error));
+  message.header =
+      as_text(delivery.header_to_send(buffer, without_hidden_headers(delivery.record.header)));
   return message;
 }
 

@@ -295,8 +295,8 @@ std::vector<WantedLink> list_wanted_links(const Core& core) {
     queues = gather<Federated>(core, [&](RegistryReader& reader, auto& out) {
       reader.each_vhost({of_vhost.first}, [&](const Vhost& vhost) {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& entry) {
-          const auto by = std::ranges::find_if(entry.definition.entries, is_federation_key);
-          if (by != entry.definition.entries.end() && !entry.identity().exclusive)
+          const auto by = std::ranges::find_if(entry.definition().entries, is_federation_key);
+          if (by != entry.definition().entries.end() && !entry.identity().exclusive)
             out.push_back({entry.handle, {by->first, *by->second.text()}});
         });
       });

@@ -1,4 +1,6 @@
+#include "broker/management/dead_letter_queues.h"
 #include "broker/management/managers.h"
+#include "broker/management/preview.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/registry/registry_reader.h"
 #include "tarrymq/broker/management/policies.h"
@@ -30,13 +32,35 @@ class PolicyManager final : public PolicyOperations {
     return rule ? std::optional(rule->info) : std::nullopt;
   }
 
+  Result<SettingsPreview, PeerError> preview(const Login& login, PolicyInfo info,
+                                             bool operator_policy, bool in_full) override {
+    const auto policy = prepare_policy(core_, std::move(info), operator_policy);
+    if (!policy) return policy.error();
+    RuleChange change;
+    (operator_policy ? change.operator_policies : change.policies).put.put(*policy);
+    if (const SharedRetryRule& rule = (*policy)->rule) {
+      if (auto valid = check_rule_target(core_, login, *rule, change); !valid) return valid.error();
+    }
+    return preview_of(core_, (*policy)->info.vhost, change, in_full);
+  }
+
+  SettingsPreview preview_removal(const std::string& vhost, const std::string& name,
+                                  bool operator_policy, bool in_full) override {
+    RuleChange change;
+    (operator_policy ? change.operator_policies : change.policies).removed = name;
+    return preview_of(core_, vhost, change, in_full);
+  }
+
   void put(PolicyInfo info, bool operator_policy, Answer<bool> answer) override {
     const auto policy = prepare_policy(core_, std::move(info), operator_policy);
     if (!policy) return answer(policy.error());
     warn_of_missing_upstream((*policy)->info);
     NewRules rules;
     (operator_policy ? rules.operator_policies : rules.policies).push_back(*policy);
-    put_rules(core_, (*policy)->info.vhost, rules, std::move(answer));
+    Login broker;
+    broker.unrestricted = true;  // preview() has checked the user.
+    put_with_target(core_, broker, (*policy)->info.vhost, (*policy)->rule.get(), std::move(rules),
+                    std::move(answer));
   }
 
   void remove(std::string vhost, std::string name, bool operator_policy,

@@ -8,7 +8,6 @@
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/wording.h"
-#include "tarrymq/queue/setting_table.h"
 
 namespace tarry {
 namespace {
@@ -20,15 +19,6 @@ constexpr int64_t kProtectPriority = -100, kProtectPriorityStep = 10;
 bool is_complete(const RetryRuleInfo& rule) {
   return rule.settings.has_first_delay() &&
          (rule.protects || rule.apply_to == kWorkQueues || rule.name.starts_with(kProtectPrefix));
-}
-
-/// A list of delays and a formula replace each other.
-void lay_values_over(FieldTable& values, const FieldTable& upper) {
-  if (upper.find("min")) values.erase("delays");
-  for (const char* key : {"min", "multiplier"}) {
-    if (upper.find("delays")) values.erase(key);
-  }
-  for (const auto& [key, value] : upper.entries) values.set(key, value);
 }
 
 class ProtectionDraft {
@@ -43,7 +33,7 @@ class ProtectionDraft {
       out_.before = rule_ = present->info;
     rule_.pattern = request_.pattern;
     if (!is_complete(rule_)) {
-      values_ = request_.defaults;
+      values_ = protect_defaults();
       if (rule_.apply_to == "queues") rule_.apply_to = kWorkQueues;
     }
     rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
@@ -51,8 +41,11 @@ class ProtectionDraft {
     rule_.protects = true;
     if (!out_.before) rank();
     rule_.priority = request_.priority.value_or(rule_.priority);
-    if (auto merged = merge(); !merged) return merged.error();
-    if (turns_off("except")) rule_.except.clear();
+    if (auto merged = request_.options.apply(values_, rule_); !merged)
+      return bad_request(merged.error());
+    if (!rule_.settings.has_first_delay() || rule_.settings.disables())
+      return bad_request("protection needs retries; to end it, remove rule '" + rule_.name + "'");
+    if (std::ranges::count(request_.options.off, "except") > 0) rule_.except.clear();
     for (const std::string& name : request_.except) {
       if (std::ranges::count(rule_.except, name) == 0) rule_.except.push_back(name);
     }
@@ -93,8 +86,9 @@ class ProtectionDraft {
     };
     offer_words(own);
     reader_.each(vhost_.retry_rules, [&](const auto& named) { offer_words(*named.second); });
-    reader_.each_queue_by_name(vhost_, pattern_.prefix(),
-                               [&](const QueueEntry& entry) { offer(ruled_queue(entry)); });
+    reader_.each_queue_by_name(vhost_, pattern_.prefix(), [&](const QueueEntry& entry) {
+      offer(ruled_queue(entry.identity(), entry));
+    });
   }
 
   /// A new rule takes nothing away. It goes below the rules that have only some of its queues, and
@@ -102,7 +96,7 @@ class ProtectionDraft {
   void rank() {
     std::set<SharedRetryRule> rivals;
     each_sample([&](const RuledQueue& queue) {
-      const ChosenRules chosen = choose_rules(vhost_, {queue.name, queue.type, true});
+      const ChosenRules chosen = choose_retry_rules(vhost_, {queue.name, queue.type, true});
       rivals.insert({chosen.retries, chosen.flow, chosen.letters});
     });
     rivals.erase(nullptr);
@@ -138,45 +132,6 @@ class ProtectionDraft {
         rule_.except.push_back(name);
     }
     out_.based_on.push_back(broader.name);
-  }
-
-  bool turns_off(std::string_view key) const { return std::ranges::count(request_.off, key) > 0; }
-
-  /// Without a breaker, kinds remain only as the key of wanted groups.
-  void drop_unusable_kinds(const FieldValue& key) {
-    if (values_.find("breaker_failures")) return;
-    if (asks_for_groups(values_) && !values_.find("group_by")) values_.set("group_by", key);
-    if (!request_.given.find("breaker_by")) values_.erase("breaker_by");
-  }
-
-  Result<void, PeerError> merge() {
-    for (const auto& [key, value] : request_.suggested.entries) {
-      if (!values_.find(key)) values_.set(key, value);
-    }
-    if (request_.given.find("breaker_failures") && !values_.find("breaker_failures"))
-      values_.set("breaker_hold_max", *request_.defaults.find("breaker_hold_max"));
-    for (const std::string& key : request_.off) {
-      values_.erase(key);
-      for (const SettingKey& row : kFlowRows) {
-        if (row.needs && row.needs == key && row.name != std::string_view("breaker_by"))
-          values_.erase(row.name);
-        // This keeps a framework from turning it on again.
-        if (row.name == key && row.values.type == ValueRange::Type::boolean)
-          values_.set(key, FieldValue::boolean(false));
-      }
-    }
-    lay_values_over(values_, request_.given);
-    if (const FieldValue* key = values_.find("breaker_by")) drop_unusable_kinds(FieldValue(*key));
-    rule_.settings = retry_override_of(values_);
-    rule_.flow = {};
-    for (const SettingKey& row : kFlowRows) {
-      if (const FieldValue* value = values_.find(row.name)) rule_.flow.set(row.name, *value);
-    }
-    if (rule_.settings.delays && rule_.settings.multiplier)
-      return bad_request("multiplier: the rule has a list of delays, so this requires min");
-    if (!rule_.settings.has_first_delay() || rule_.settings.disables())
-      return bad_request("protection needs retries; to end it, remove rule '" + rule_.name + "'");
-    return {};
   }
 
   RegistryReader& reader_;

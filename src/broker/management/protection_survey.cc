@@ -1,8 +1,7 @@
-// Tries the rule of `protect` on a copy of each queue's entry, and says what is not in effect.
+// Tries the rule of `protect` on a copy of each queue's inputs, and says what is not in effect.
 #include "broker/management/protection.h"
 #include "broker/policy/protected_queue.h"
-#include "broker/policy/queue_flow.h"
-#include "broker/policy/queue_retry.h"
+#include "broker/policy/retry_info.h"
 #include "broker/policy/rule_choice.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
@@ -28,17 +27,17 @@ class ProtectionTrial {
                   Protection& out)
       : vhost_(vhost),
         entry_(entry),
-        rule_(change.put.begin()->second),
+        rule_(change.rules.put.begin()->second),
         out_(out),
-        chosen_(choose_rules(vhost, queue_, &change)) {}
+        trial_(inputs_after(vhost, entry, change)) {}
 
   void run(const Registry& registry) {
     if (!rule_->admits(queue_)) return leave_out();
     const bool seems_idle = role_.kind != QueueRole::work && !rule_->spells_out(name_) &&
                             entry_.handle->figures()[Figure::consumers] == 0;
     if (seems_idle && chosen_.protection == rule_) return out_.standing_by.add(name_);
-    try_rules(entry_, chosen_, trial_);
-    const RetryInfo info = retry_info(registry, vhost_, trial_);
+    const RetryInfo info = retry_info(registry, vhost_, entry_, trial_);
+    const Resolved resolved = registry.resolve(entry_.identity(), trial_);
     const std::string obstacle(info.changes.disables()
                                    ? "its override has the type disabled"
                                    : retry_rule_obstacle(entry_.identity(), entry_));
@@ -47,9 +46,8 @@ class ProtectionTrial {
     } else {
       check_role();
       check_rivals();
-      if (chosen_.retries == rule_)
-        check_retries(info, registry.effective(entry_.identity(), trial_));
-      if (chosen_.flow == rule_ || chosen_.protection == rule_) check_flow();
+      if (chosen_.retries == rule_) check_retries(info, resolved.settings);
+      if (chosen_.flow == rule_ || chosen_.protection == rule_) check_flow(resolved);
     }
     const bool has_effect =
         obstacle.empty() &&
@@ -86,15 +84,16 @@ class ProtectionTrial {
             "at once. For full protection, protect it by its whole name, as in '^name$'.");
     else if (looks == Looks::at_nothing && !kind.empty())
       out_.warn(name_, "It is " + kind + ", but the rule includes it.");
-    if (rule_->info.flow.find("retry_rejected") && keeps_own_retry_loop(vhost_, trial_))
+    if (rule_->info.flow.find("retry_rejected") && keeps_own_retry_loop(vhost_, entry_, trial_))
       out_.warn(name_,
                 "It has a retry loop of its own, which a rejection without requeue still enters. "
                 "flow_set --retry-rejected would replace that.");
   }
 
   void check_rivals() {
-    const ChosenRules now = choose_rules(vhost_, queue_);
-    std::map<std::string, std::string> parts;  // by the rule that decides them
+    const ChosenRules& now = *entry_.rules;
+    // These go by whether a policy or a rule decides them, and by its name.
+    std::map<std::pair<bool, std::string>, std::string> parts;
     std::set<std::string> beaten;
     const auto note = [&](SharedRetryRule ChosenRules::*kind, const std::string& part) {
       const SharedRetryRule &winner = chosen_.*kind, &old = now.*kind;
@@ -102,21 +101,22 @@ class ProtectionTrial {
           std::ranges::count(out_.based_on, old->info.name) == 0)
         beaten.insert(old->info.name);
       if (!winner || winner == rule_ || part.empty()) return;
-      std::string& text = parts[winner->info.name];
-      add_listed(text, part);
+      add_listed(parts[{winner->is_of_policy(), winner->info.name}], part);
     };
     note(&ChosenRules::retries, "the retries");
     note(&ChosenRules::letters, "the dead-letter queue");
     note(&ChosenRules::flow, chosen_.protection == rule_
-                                 ? keys_not_in(trial_.flow().rule_values(), rule_->info.flow)
+                                 ? keys_not_in(chosen_.flow_values(), rule_->info.flow)
                                  : "the breaker and the other flow settings");
-    for (const auto& [rival, text] : parts)
-      limit("Rule '" + rival + "' decides " + text +
-            ". To change that, protect that rule's pattern.");
+    for (const auto& [rival, text] : parts) {
+      limit(rival.first ? "Policy '" + rival.second + "' decides " + text + "."
+                        : "Rule '" + rival.second + "' decides " + text +
+                              ". To change that, protect that rule's pattern.");
+    }
     for (const std::string& rival : beaten)
       out_.warn(name_, "This rule takes the place of rule '" + rival + "'.");
     if (flow_settings_of(rule_->info.flow).retry_rejected &&
-        !flow_settings_of(trial_.flow().rule_values()).retry_rejected)
+        !flow_settings_of(chosen_.flow_values()).retry_rejected)
       limit(
           "A rejection without requeue is dead-lettered at once. Give --framework to the pattern "
           "'" +
@@ -155,16 +155,14 @@ class ProtectionTrial {
           (settings.dead_letters_only_failures ? " Those that have not failed are not kept." : ""));
   }
 
-  void check_flow() {
-    FlowValues wanted = trial_.flow().rule_values();
-    const MergedFlow merged =
-        merge_flow(entry_.identity(), trial_, true, entry_.flow().changes, chosen_.flow.get());
-    for (const auto& [key, reason] : merged.skipped) {
+  void check_flow(const Resolved& resolved) {
+    FlowValues wanted = chosen_.flow_values();
+    for (const auto& [key, reason] : resolved.skipped_flow()) {
       limit("The setting " + (key->name + (" " + reason)) + ".");
       wanted.erase(key->name);
     }
-    if (merged.has_groups()) wanted.erase("breaker_by");  // Groups have breakers too.
-    if (const std::string keys = keys_not_in(merged.values, wanted); !keys.empty())
+    if (resolved.has_groups()) wanted.erase("breaker_by");  // Groups have breakers too.
+    if (const std::string keys = keys_not_in(resolved.flow, wanted); !keys.empty())
       limit("Its arguments or its flow override take precedence with: " + keys + ".");
   }
 
@@ -173,10 +171,10 @@ class ProtectionTrial {
   const SharedRetryRule& rule_;
   Protection& out_;
   const std::string& name_ = entry_.identity().name;
-  const RuledQueue queue_ = ruled_queue(entry_);
+  const RuledQueue queue_ = ruled_queue(entry_.identity(), entry_);
   const QueueRole role_ = role_of(entry_.identity(), entry_);
-  const ChosenRules chosen_;
-  QueueEntry trial_;
+  const QueueInputs trial_;
+  const ChosenRules& chosen_ = *trial_.rules;
   Protection::Degree degree_ = Protection::Degree::full;
 };
 
@@ -184,17 +182,20 @@ class ProtectionTrial {
 
 void survey_protection(const Core& core, const RetryRule& rule, Protection& out) {
   // The schedule is spelt out, so that a lower limit is a deviation and its own cap is none.
-  RetryRule spelt = rule;
-  RetryOverride& settings = spelt.info.settings;
+  RetryRuleInfo spelt = rule.info;
+  const auto compiled = [&] {
+    return std::make_shared<const RetryRule>(RetryRule{spelt, rule.pattern, rule.clues});
+  };
+  RetryOverride& settings = spelt.settings;
   settings.limit = settings.limit.value_or(with_override({}, settings).default_limit());
   if (const auto schedule = retry_schedule(with_override({}, settings), *settings.limit);
       settings.delays && !schedule.delays_ms.empty())
     settings.delays = RetryDelays(schedule.delays_ms);
   RuleChange change, beside_own_delays;
-  change.put.put(std::make_shared<const RetryRule>(spelt));
+  change.rules.put.put(compiled());
   // Unless the rule names a limit, that of a queue with its own delays follows from those.
   settings.limit = rule.info.settings.limit;
-  beside_own_delays.put.put(std::make_shared<const RetryRule>(std::move(spelt)));
+  beside_own_delays.rules.put.put(compiled());
   RegistryReader reader(core);
   const auto vhost = core.registry.find_vhost(rule.info.vhost);
   if (!vhost) return;
@@ -202,7 +203,7 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
     const QueueIdentity& queue = entry.identity();
     if (queue.type == QueueType::holding || !rule.pattern.matches(queue.name)) return;
     if (queue.type == QueueType::stream) return out.left_out[Protection::kStream].add(queue.name);
-    const bool has_own = has_own_retries(queue, entry, *entry.retry_override);
+    const bool has_own = has_own_retries(queue, entry);
     ProtectionTrial(*vhost, entry, has_own ? beside_own_delays : change, out).run(core.registry);
   });
 }

@@ -6,7 +6,6 @@
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_retry.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/stored/definition_codec.h"
@@ -36,42 +35,24 @@ bool is_heeded(const QueueArgument& row, const QueueEntry& entry) {
   if (row.name.starts_with("x-cache-") || row.name == "x-deduplication-header")
     return entry.identity().deduplication != nullptr;
   if (row.has(QueueArgument::kFeed) && !entry.stream_source()) return false;
-  return has_effect_on_queue(row, entry.identity().type);
+  return row.has_effect_on(entry.identity().type);
 }
 
-bool is_replaced_by_policy(const QueueArgument& row, const FieldValue& value,
-                           const QueueEntry& entry) {
-  const FieldValue* other = entry.definition.find(row.key());
-  if (!other) return false;
-  if (entry.identity().type == QueueType::stream) return true;
-  // The cast makes -1 the highest limit.
-  return value.is_integer() && other->is_integer() &&
-         static_cast<uint64_t>(*other->integer()) < static_cast<uint64_t>(*value.integer());
-}
-
-bool is_replaced_by_override(const QueueArgument& row, const QueueEntry& entry, bool has_retries) {
-  if (!row.has(QueueArgument::kSetting)) return false;
-  const SettingKey* key = find_setting(kRetryRows, row.name, &SettingKey::argument);
-  if (!key) return entry.flow().changes.find(setting_of_argument(row.name)->name) != nullptr;
-  const std::string_view name = key->name;
-  if (!has_retries) return name != "limit";
-  const RetryOverride& changes = *entry.retry_override;
-  if (changes.empty()) return false;
-  if (name == "min" || name == "delays") return changes.has_first_delay();
-  return (name == "multiplier" && changes.delays) || retry_values_of(changes).find(name);
-}
-
-/// Returns the names of the queue's arguments that have an effect, and that no policy or override
-/// replaces. `effective` is from Registry::effective(). It needs the registry's lock.
+/// Returns the names of the queue's arguments that have an effect.
 std::vector<std::string_view> effective_arguments(const QueueEntry& entry,
-                                                  const QueueSettings& effective) {
+                                                  const Resolved& resolved) {
   std::vector<std::string_view> names;
   const auto rows = queue_arguments();
   for (const auto& [name, value] : entry.arguments.entries) {
     const auto row = std::ranges::find(rows, name, &QueueArgument::name);
-    if (row != rows.end() && is_heeded(*row, entry) && !is_replaced_by_policy(*row, value, entry) &&
-        !is_replaced_by_override(*row, entry, effective.retry_enabled))
-      names.push_back(row->name);
+    if (row == rows.end() || !is_heeded(*row, entry)) continue;
+    const SettingKey* key = row->has(QueueArgument::kSetting) ? setting_of_argument(name) : nullptr;
+    const std::string_view setting = key ? key->name : row->key();
+    const auto is_lost = [setting](const QueueSetting& one) {
+      return one.name == setting && one.source == QueueSetting::Source::arguments &&
+             !one.is_in_effect();
+    };
+    if (std::ranges::none_of(resolved.values, is_lost)) names.push_back(row->name);
   }
   return names;
 }
@@ -86,20 +67,21 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.exclusive = identity.exclusive;
   info.auto_delete = identity.auto_delete;
   info.arguments = entry.arguments;
-  info.policy = *entry.policy;
-  info.operator_policy = *entry.operator_policy;
-  info.effective_policy_definition = entry.definition;
-  const QueueSettings settings = registry.effective(identity, entry);
+  info.policy = name_of(entry.rules->policy);
+  info.operator_policy = name_of(entry.rules->operator_policy);
+  info.effective_policy_definition = entry.definition();
+  const Resolved resolved = registry.resolve(identity, entry);
+  const QueueSettings& settings = resolved.settings;
   info.retry_enabled = settings.retry_enabled;
   info.retry = settings.retry;
-  info.effective_arguments = effective_arguments(entry, settings);
+  info.effective_arguments = effective_arguments(entry, resolved);
   info.keeps_jobs = settings.keeps_jobs && entry.handle->figures().keeps_jobs;
   info.delivery_limit = settings.delivery_limit;
-  info.flow = settings.flow;
+  info.flow = entry.own_flow ? registry.effective(identity, entry).flow : settings.flow;
   info.dead_letter_exchange = settings.dead_letter_exchange;
   info.dead_letter_queue = dead_letter_way(entry).queue();
   info.asks_for_no_limit = asks_for_no_limit(entry);
-  if (const RetryRule* rule = ruling_retry_rule(identity, entry)) info.retry_rule = rule->info.name;
+  if (resolved.rule && !resolved.rule->is_of_policy()) info.retry_rule = resolved.rule->info.name;
   info.exclusive_owner = entry.exclusive_owner;
   info.numbers = entry.handle->figures().read();
   info.id = entry.handle->id.value;
@@ -161,7 +143,7 @@ class SummaryBuffer {
     copy.vhost = vhost.name;
     copy.name = identity.name;
     copy.owner = identity.holds_for;
-    copy.policy = vhost.policies.empty() ? std::string_view() : *queue.entry->policy;
+    copy.policy = vhost.policies.empty() ? std::string_view() : name_of(queue.entry->rules->policy);
     const std::string* source = vhost.fed_queues.empty() ? nullptr : queue.entry->stream_source();
     copy.stream_source = source ? *source : std::string_view();
     copy.type = identity.type;
@@ -275,7 +257,7 @@ class QueueManager final : public QueueOperations {
     if (!entry) return std::nullopt;
     QueueInfo info = queue_info(core_.registry, *entry);
     lock.unlock();
-    info.argument_hints = argument_hints(info.arguments);
+    info.argument_hints = argument_hints(info.arguments, info.retry_enabled);
     return info;
   }
 

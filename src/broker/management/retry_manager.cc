@@ -6,7 +6,7 @@
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_retry.h"
+#include "broker/policy/retry_info.h"
 #include "broker/policy/settings_wait.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
@@ -34,7 +34,9 @@ Result<void, PeerError> check_override(const QueueEntry& entry, const RetryOverr
   if (changes.dead_letter_queue && !changes.needs_retries()) return {};
   if (const std::string_view obstacle = retry_obstacle(identity); !obstacle.empty())
     return bad_request(queue + " cannot have retries because " + std::string(obstacle));
-  if (is_import || changes.disables() || has_retries(identity, entry, changes)) return {};
+  QueueInputs trial = static_cast<const QueueInputs&>(entry);
+  trial.retry_override = SharedValue(changes);
+  if (is_import || changes.disables() || has_retries(identity, trial)) return {};
   return bad_request("min is missing: " + queue +
                      " gets no retries from its arguments or from a retry rule, so the override "
                      "must set the first delay in milliseconds, or delays");
@@ -184,7 +186,7 @@ class RetryManager final : public RetryOperations {
     auto entry = managed_queue(core_, nullptr, Right::read, vhost_name, meant_queue(*vhost, queue),
                                kRetryNoun);
     if (!entry) return entry.error();
-    return retry_info(core_.registry, *vhost, **entry);
+    return retry_info(core_.registry, *vhost, **entry, **entry);
   }
 
   void put_override(const Login& login, std::string vhost_name, std::string queue,
@@ -434,10 +436,9 @@ void change_retry_override(Core& core, const Login* login, const std::string& vh
     if (changes) {
       if (auto valid = check_override(entry, *changes, login == nullptr); !valid) return valid;
     }
-    const bool had_retries = has_retries(entry.identity(), entry, *entry.retry_override);
+    const bool had_retries = has_retries(entry.identity(), entry);
     core.registry.find_vhost(vhost)->set_override(entry, changes.value_or(RetryOverride()));
-    if (!had_retries && has_retries(entry.identity(), entry, *entry.retry_override))
-      note_retries_turned_on(entry);
+    if (!had_retries && has_retries(entry.identity(), entry)) note_retries_turned_on(entry);
     ++entry.revision;
     definition::put_queue(entry, batch);
     return {};

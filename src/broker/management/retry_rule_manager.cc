@@ -1,16 +1,15 @@
 #include <algorithm>
+#include <array>
 #include <deque>
 #include <iterator>
 #include <unordered_map>
 #include <utility>
 
 #include "broker/management/dead_letter_queues.h"
-#include "broker/management/lost_settings.h"
 #include "broker/management/managers.h"
+#include "broker/management/preview.h"
 #include "broker/management/protection.h"
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_flow.h"
-#include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/policy/work_queues.h"
 #include "broker/registry/registry_reader.h"
@@ -40,48 +39,45 @@ struct RuleEffect {
   }
 };
 
-/// `for_flow` is the rule if it wins with its flow settings. `for_retries` is the rule that wins
-/// with its retry settings, or null.
-RuleEffect effect_on(const QueueEntry& entry, bool wins_retries, const RetryRule* for_flow,
-                     const RetryRule* for_retries) {
-  const QueueIdentity& identity = entry.identity();
-  const std::string_view obstacle = retry_rule_obstacle(identity, entry);
-  RuleEffect out;
-  const bool has_rule_retries = for_retries != nullptr && gives_retries(*for_retries);
-  const bool is_off = entry.retry_override->disables();
-  out.withholds_retries = wins_retries && !has_rule_retries;
-  if (wins_retries && has_rule_retries) {
-    out.skipped = is_off ? "its override has the type disabled" : obstacle;
-    out.gives_retries = out.skipped.empty();
-    out.asks_for_no_limit = out.gives_retries && asks_for_no_limit(entry);
-  }
-  if (!for_flow) return out;
-  const FlowValues& flow = for_flow->info.flow;
-  const bool retries = !is_off && (has_own_retries(identity, entry, *entry.retry_override) ||
-                                   (has_rule_retries && obstacle.empty()));
-  const QueueFlow& own = entry.flow();
-  const MergedFlow merged = merge_flow(identity, entry, retries, own.changes, for_flow);
-  for (const auto& setting : flow.entries)
-    out.gives_flow |= merged.values.find(setting.first) != nullptr;
-  for (const auto& [key, reason] : merged.skipped) {
-    if (flow.find(key->name) && !own.changes.find(key->name) && !own.declared.find(key->name))
-      add_listed(out.skipped, key->name + (" " + reason), "; ");
-  }
-  return out;
+bool has_rule_name(const SharedRetryRule& rule, std::string_view name) {
+  return rule && !rule->is_of_policy() && rule->info.name == name;
 }
 
-/// Completes the effect of the rule `name` on a queue that has `target` from it or another rule.
-void add_dead_letter_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name,
-                            const RuleTarget& target, RuleEffect& out) {
-  const DeadLetterWay way = dead_letter_way(entry, target);
-  if (target.rule == name) {
+void add_flow_effect(const Resolved& resolved, const RetryRule& rule, RuleEffect& out) {
+  for (const auto& setting : rule.info.flow.entries)
+    out.gives_flow |= resolved.flow.find(setting.first) != nullptr;
+  for (const QueueSetting& one : resolved.values) {
+    if (!one.skipped.empty() && one.is_of_rule && rule.info.flow.find(one.name))
+      add_listed(out.skipped, std::string(one.name) + " " + one.skipped, "; ");
+  }
+}
+
+/// Returns what the rule with this name does to the queue if that has these inputs.
+RuleEffect effect_on(const Vhost& vhost, const QueueEntry& entry, const QueueInputs& inputs,
+                     std::string_view name) {
+  const ChosenRules& rules = *inputs.rules;
+  const bool wins_retries = has_rule_name(rules.retries, name);
+  RuleEffect out;
+  out.fills_gaps = has_rule_name(rules.protection, name) && !wins_retries;
+  out.withholds_retries = wins_retries && !gives_retries(*rules.retries);
+  if (wins_retries && !out.withholds_retries) {
+    out.skipped = inputs.retry_override->disables() ? "its override has the type disabled"
+                                                    : retry_rule_obstacle(entry.identity(), inputs);
+    out.gives_retries = out.skipped.empty();
+    out.asks_for_no_limit = out.gives_retries && asks_for_no_limit(inputs);
+  }
+  if (has_rule_name(rules.flow, name))
+    add_flow_effect(resolve(entry.identity(), inputs), *rules.flow, out);
+  const DeadLetterWay way = dead_letter_way(inputs);
+  if (has_rule_name(rules.letters, name)) {
     out.gives_target = way.source == "rule";
     out.has_own_exchange = way.source.empty();
   }
-  if (!out.gives_retries && !out.gives_target) return;
+  if (!out.gives_retries && !out.gives_target) return out;
   out.dead_letter_obstacle = dead_letter_obstacle(vhost, way);
   out.lacks_exchange = way.exchange == nullptr;
   out.is_own_target = dead_letters_to_itself(vhost, entry, way);
+  return out;
 }
 
 void count_effect(const std::string& queue, const RuleEffect& effect, RetryRuleState& state) {
@@ -94,103 +90,38 @@ void count_effect(const std::string& queue, const RuleEffect& effect, RetryRuleS
   if (effect.is_own_target) state.dead_lettering_to_themselves.add(queue);
 }
 
-bool has_rule_name(const SharedRetryRule& rule, const std::string& name) {
-  return rule && rule->info.name == name;
-}
-
-/// Returns what the rule with this name does to the queue at present.
-RuleEffect present_effect(const Vhost& vhost, const QueueEntry& entry, const std::string& name) {
-  const bool wins_retries = has_rule_name(entry.retry_rule, name);
-  const bool wins_flow = has_rule_name(entry.flow().rule, name);
-  const bool protects = has_rule_name(entry.flow().protection, name);
-  if (!wins_retries && !wins_flow && !protects && entry.rule_target->rule != name) return {};
-  RuleEffect out = effect_on(entry, wins_retries, wins_flow ? entry.flow().rule.get() : nullptr,
-                             entry.retry_rule.get());
-  out.fills_gaps = protects && !wins_retries;
-  add_dead_letter_effect(vhost, entry, name, *entry.rule_target, out);
-  return out;
-}
-
-/// What a preview needs of a queue. It is copied, so that the new pattern is tried under no lock.
-struct RuleCandidate {
-  std::string name;
-  QueueType type;
-  bool is_work, lasts;
-  RuleEffect effect;         // if the pattern matches
-  SharedRetryRule stronger;  // It matches the name, and outranks the new rule in one of its kinds.
-  // From the rule that is replaced:
-  bool gets_retries_now = false, is_covered_now = false;
-  bool has_other_protection = false;
-};
-
-RuleCandidate candidate_of(const Vhost& vhost, const QueueEntry& entry, const RetryRule& rule) {
-  const std::string& name = entry.identity().name;
-  const RuledQueue queue = ruled_queue(entry);
-  const auto best_other = [&](bool (*is_of_kind)(const RetryRule&)) {
-    return vhost.retry_rules.winner(name, [&](const RetryRule& other) {
-      return other.info.name != rule.info.name && is_of_kind(other) && other.admits(queue);
-    });
-  };
-  RuleCandidate out{name, queue.type, queue.is_work, queue.lasts, {}, {}};
-  const auto wins_over = [&](const SharedRetryRule& other) {
-    if (!other || outranks(rule, *other)) return true;
-    out.stronger = other;
-    return false;
-  };
-  RuleTarget target = target_of(rule);
-  if (const auto rival = dead_letter_rule(vhost, queue, rule.info.name);
-      rival && (target.rule.empty() || !wins_over(rival)))
-    target = target_of(*rival);
-  const bool wins_flow = gives_flow(rule) && wins_over(best_other(gives_flow));
-  const SharedRetryRule other = best_other(decides_retries);
-  const bool wins_retries = decides_retries(rule) && wins_over(other);
-  out.effect = effect_on(entry, wins_retries, wins_flow ? &rule : nullptr,
-                         wins_retries ? &rule : other.get());
-  if (rule.info.protects && !wins_retries) {
-    const SharedRetryRule rival = best_other(is_from_protect);
-    out.effect.fills_gaps = !rival || outranks(rule, *rival);
+/// Returns a rule that keeps `rule` from one of its kinds of settings, or null.
+const RetryRule* stronger_rule(const ChosenRules& rules, const RetryRule& rule) {
+  for (const auto& [winner, competes] : {std::pair(rules.retries.get(), decides_retries(rule)),
+                                         std::pair(rules.flow.get(), gives_flow(rule)),
+                                         std::pair(rules.letters.get(), gives_target(rule))}) {
+    if (competes && winner != &rule) return winner;
   }
-  add_dead_letter_effect(vhost, entry, rule.info.name, target, out.effect);
-  if (out.effect.gives_target) out.effect.dead_letter_obstacle.clear();  // It would be declared.
-  const RuleEffect now = present_effect(vhost, entry, rule.info.name);
-  out.gets_retries_now = now.gives_retries;
-  out.is_covered_now = now.covers();
-  out.has_other_protection = !rule.info.protects && entry.flow().protection &&
-                             !has_rule_name(entry.flow().protection, rule.info.name);
-  return out;
+  return nullptr;
 }
 
-/// Returns, in order and without overlap, the prefixes of the names that `rule` or the rule that it
-/// replaces may match.
-std::vector<std::string> affected_prefixes(const Vhost& vhost, const RetryRule& rule) {
-  std::vector<std::string> prefixes{std::string(rule.pattern.prefix())};
-  const SharedRetryRule replaced = vhost.retry_rules.find(rule.info.name);
-  if (!replaced) return prefixes;
-  prefixes.emplace_back(replaced->pattern.prefix());
-  std::ranges::sort(prefixes);
-  if (prefixes[1].starts_with(prefixes[0])) prefixes.pop_back();
-  return prefixes;
-}
-
-void add_to_preview(const RetryRule& rule, RuleCandidate queue, RetryRulePreview& out) {
-  if (!rule.covers({queue.name, queue.type, queue.is_work, queue.lasts}))
-    queue.effect = {};
-  else if (queue.stronger)
-    out.overruled.push_back({queue.name, queue.stronger->info.name});
-  const RuleEffect& effect = queue.effect;
-  count_effect(queue.name, effect, out.state);
-  if (!effect.gives_retries &&
-      (queue.gets_retries_now || (queue.is_covered_now && !effect.covers())))
-    out.no_longer_covered.push_back(queue.name);
-  if (effect.gives_retries && queue.has_other_protection) out.completed_by_protect.add(queue.name);
-  if (effect.lacks_exchange) out.without_dead_letter_exchange.push_back(queue.name);
+void add_to_preview(const Vhost& vhost, const QueueEntry& entry, const QueueInputs& after,
+                    const RetryRule& rule, RetryRulePreview& out) {
+  const std::string& queue = entry.identity().name;
+  const RuleEffect now = effect_on(vhost, entry, entry, rule.info.name);
+  RuleEffect effect = effect_on(vhost, entry, after, rule.info.name);
+  if (effect.gives_target) effect.dead_letter_obstacle.clear();  // It would be declared.
+  if (const RetryRule* other = stronger_rule(*after.rules, rule);
+      other && rule.covers(ruled_queue(entry.identity(), after)))
+    out.overruled.push_back({queue, other->is_of_policy() ? other->label() : other->info.name});
+  count_effect(queue, effect, out.state);
+  if (!effect.gives_retries && (now.gives_retries || (now.covers() && !effect.covers())))
+    out.no_longer_covered.push_back(queue);
+  if (effect.gives_retries && !rule.info.protects && after.rules->protection)
+    out.completed_by_protect.add(queue);
+  if (effect.lacks_exchange) out.without_dead_letter_exchange.push_back(queue);
   if (!effect.dead_letter_obstacle.empty())
-    out.unroutable.push_back({queue.name, effect.dead_letter_obstacle});
-  if (effect.covers()) out.queues.push_back(std::move(queue.name));
+    out.unroutable.push_back({queue, effect.dead_letter_obstacle});
+  if (effect.covers()) out.queues.push_back(queue);
 }
 
 void count_ruled_queue(const Vhost& vhost, const QueueEntry& entry, RetryRuleState& state) {
-  count_effect(entry.identity().name, present_effect(vhost, entry, state.rule.name), state);
+  count_effect(entry.identity().name, effect_on(vhost, entry, entry, state.rule.name), state);
 }
 
 void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<RetryRuleState>& out) {
@@ -202,21 +133,14 @@ void add_rule_states(RegistryReader& reader, const Vhost& vhost, std::deque<Retr
     states.emplace(state.rule.name, &state);
   });
   reader.each_queue(vhost, {.name = true}, [&](const QueueIndex::Item& queue) {
-    const QueueEntry& entry = *queue.entry;
-    const auto count = [&](std::string_view rule) {
-      const auto state = rule.empty() ? states.end() : states.find(rule);
-      if (state != states.end()) count_ruled_queue(vhost, entry, *state->second);
-    };
-    const auto name_of = [](const SharedRetryRule& rule) {
-      return rule ? std::string_view(rule->info.name) : std::string_view();
-    };
-    const std::string_view retries = name_of(entry.retry_rule), flow = name_of(entry.flow().rule);
-    const std::string_view target = entry.rule_target->rule;
-    count(retries);
-    if (flow != retries) count(flow);
-    if (target != retries && target != flow) count(target);
-    const std::string_view protection = name_of(entry.flow().protection);
-    if (protection != retries && protection != flow && protection != target) count(protection);
+    const ChosenRules& rules = *queue.entry->rules;
+    const std::array names{name_of(rules.retries), name_of(rules.flow), name_of(rules.letters),
+                           name_of(rules.protection)};
+    for (const auto* name = names.begin(); name != names.end(); ++name) {
+      const auto state = name->empty() ? states.end() : states.find(*name);
+      if (state != states.end() && std::find(names.begin(), name, *name) == name)
+        count_ruled_queue(vhost, *queue.entry, *state->second);
+    }
   });
 }
 
@@ -252,23 +176,16 @@ class RetryRuleManager final : public RetryRuleOperations {
     const auto checked = check(std::move(info));
     if (!checked) return checked.error();
     const RetryRule& rule = **checked;
-    if (auto valid = check_target(login, rule); !valid) return valid.error();
-    bool has_vhost = false;
-    auto queues = gather<RuleCandidate>(core_, [&](RegistryReader& reader, auto& found) {
-      const auto vhost = core_.registry.find_vhost(rule.info.vhost);
-      has_vhost = vhost != nullptr;
-      if (!has_vhost) return;
-      for (const std::string& prefix : affected_prefixes(*vhost, rule)) {
-        reader.each_queue_by_name(*vhost, prefix, [&](const QueueEntry& entry) {
-          const QueueType type = entry.identity().type;
-          if (type != QueueType::holding && type != QueueType::stream)
-            found.push_back(candidate_of(*vhost, entry, rule));
-        });
-      }
-    });
-    if (!has_vhost) return no_vhost(rule.info.vhost);
+    RuleChange change;
+    change.rules.put.put(*checked);
+    if (auto valid = check_rule_target(core_, login, rule, change); !valid) return valid.error();
     RetryRulePreview out{{rule.info}};
-    for (RuleCandidate& queue : queues) add_to_preview(rule, std::move(queue), out);
+    const auto add = [&](const Vhost& vhost, const QueueEntry& entry, const QueueInputs& after) {
+      if (entry.identity().type == QueueType::stream) return;
+      add_to_preview(vhost, entry, after, rule, out);
+      add_difference(core_.registry, entry, after, out.settings);
+    };
+    if (!each_queue_after(core_, rule.info.vhost, change, add)) return no_vhost(rule.info.vhost);
     return out;
   }
 
@@ -277,19 +194,17 @@ class RetryRuleManager final : public RetryRuleOperations {
     return rule ? losses_by(*rule) : SettingLosses();
   }
 
-  SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) override {
-    return tarry::losses_by(core_, vhost, {{}, name});
-  }
-
-  SettingLosses losses_to_policy(const std::string& vhost, const std::string& name) override {
-    return tarry::losses_to_policy(core_, vhost, name);
+  SettingsPreview preview_removal(const std::string& vhost, const std::string& name) override {
+    RuleChange change;
+    change.rules.removed = name;
+    return preview_of(core_, vhost, change);
   }
 
   SettingNames settings_of(const std::string& vhost_name, const std::string& queue) override {
     const std::shared_lock lock(core_.registry.mutex);
     const auto vhost = core_.registry.find_vhost(vhost_name);
     const auto entry = vhost ? vhost->find_queue(meant_queue(*vhost, queue)) : nullptr;
-    return entry ? settings_in_effect(*vhost, core_.registry, *entry) : SettingNames();
+    return entry ? losable_settings(resolve(entry->identity(), *entry)) : SettingNames();
   }
 
   Result<Protection, PeerError> plan_protection(const Login& login,
@@ -298,7 +213,7 @@ class RetryRuleManager final : public RetryRuleOperations {
     if (!plan) return plan;
     const auto rule = prepare_retry_rule(core_, plan->rule);
     if (!rule) return rule.error();
-    if (auto valid = check_target(login, **rule); !valid) {
+    if (auto valid = check_target(login, *rule); !valid) {
       PeerError error = valid.error();
       if (error.code == reply::access_refused)
         error.text += "; name a dead_letter_queue on which you have all permissions";
@@ -312,14 +227,9 @@ class RetryRuleManager final : public RetryRuleOperations {
   void put(const Login& login, RetryRuleInfo info, Answer<bool> answer) override {
     const auto rule = prepare_retry_rule(core_, std::move(info));
     if (!rule) return answer(rule.error());
-    if (auto valid = check_target(login, **rule); !valid) return answer(valid.error());
-    const auto store = [this, checked = *rule, answer](const Result<void, PeerError>& ready) {
-      if (!ready) return answer(ready.error());
-      put_rules(core_, checked->info.vhost, {{}, {}, {checked}}, answer);
-    };
-    const auto& target = (*rule)->info.settings.dead_letter_queue;
-    if (!target) return store({});
-    provide_dead_letter_queue(core_, login, (*rule)->info.vhost, *target, store);
+    if (auto valid = check_target(login, *rule); !valid) return answer(valid.error());
+    put_with_target(core_, login, (*rule)->info.vhost, rule->get(), {{}, {}, {*rule}},
+                    std::move(answer));
   }
 
   void remove(std::string vhost, std::string name, Answer<void> answer) override {
@@ -329,8 +239,8 @@ class RetryRuleManager final : public RetryRuleOperations {
  private:
   SettingLosses losses_by(const SharedRetryRule& rule) const {
     RuleChange change;
-    change.put.put(rule);
-    return tarry::losses_by(core_, rule->info.vhost, change);
+    change.rules.put.put(rule);
+    return losses_of(core_, rule->info.vhost, change);
   }
 
   Result<SharedRetryRule, PeerError> check(RetryRuleInfo info) const {
@@ -340,21 +250,10 @@ class RetryRuleManager final : public RetryRuleOperations {
     return rule;
   }
 
-  Result<void, PeerError> check_target(const Login& login, const RetryRule& rule) const {
-    const RetryRuleInfo& info = rule.info;
-    const auto& target = info.settings.dead_letter_queue;
-    if (!target) return {};
-    const std::shared_lock lock(core_.registry.mutex);
-    const auto vhost = core_.registry.find_vhost(info.vhost);
-    if (!vhost) return no_vhost(info.vhost);
-    // A change of the other settings sends no dead letter anywhere new.
-    if (const auto old = vhost->retry_rules.find(info.name);
-        old && old->spares(*target) && old->info.pattern == info.pattern &&
-        old->info.priority == info.priority && old->info.apply_to == info.apply_to &&
-        old->info.except == info.except)
-      return {};
-    return check_dead_letter_queue(*vhost, &login, *target,
-                                   queue_leading_to(*vhost, *target, *target, &rule));
+  Result<void, PeerError> check_target(const Login& login, const SharedRetryRule& rule) const {
+    RuleChange change;
+    change.rules.put.put(rule);
+    return check_rule_target(core_, login, *rule, change);
   }
 
   Core& core_;

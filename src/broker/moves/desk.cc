@@ -333,6 +333,13 @@ void ShardDesk::queue_removed(QueueHandle& queue) { core_.queue_ended(queue); }
 
 void ShardDesk::when_definitions_stored(Task then) { core_.when_durable(std::move(then)); }
 
+bool ShardDesk::admit_priority_lane() {
+  if (!core_.may_use_format(17)) return false;
+  if (!core_.has_priority_lanes.exchange(true))
+    core_.write({{{definition::priority_lanes_key(), definition::tombstone_value()}}, {}}, [] {});
+  return true;
+}
+
 std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
                                                   std::string_view exchange,
                                                   std::string_view routing_key,

@@ -103,6 +103,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   std::vector<std::string> queues_behind(const std::string& vhost_name, std::string_view exchange,
                                          std::string_view routing_key,
                                          const PropertiesView& properties) override;
+  bool admit_priority_lane() override;
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
                     std::vector<StreamPlace> erased, Task then) override;

@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "broker/policy/work_queues.h"
 #include "broker/vhost/walk.h"
 #include "tarrymq/amqp/line_ends.h"
 
@@ -16,29 +15,18 @@ const std::string* policy_text(const FieldTable& definition, std::string_view ke
 
 }  // namespace
 
-RuleTarget target_of(const RetryRule& rule) {
-  if (!gives_target(rule)) return {};
-  return {rule.info.name, *rule.info.settings.dead_letter_queue, rule.info.protects};
-}
-
-SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
-                                 std::string_view except) {
-  return vhost.retry_rules.winner(queue.name, [&](const RetryRule& rule) {
-    return rule.info.name != except && rule.admits(queue) && gives_target(rule);
-  });
-}
-
-DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule) {
+DeadLetterWay dead_letter_way(const QueueInputs& inputs) {
   static const std::string default_exchange;
-  const auto& exchange = entry.declared->dead_letter_exchange;
-  const auto& key = entry.declared->dead_letter_routing_key;
+  const auto& exchange = inputs.declared->dead_letter_exchange;
+  const auto& key = inputs.declared->dead_letter_routing_key;
   const DeadLetterWay own{
-      exchange ? &*exchange : policy_text(entry.definition, "dead-letter-exchange"),
-      key ? &*key : policy_text(entry.definition, "dead-letter-routing-key")};
+      exchange ? &*exchange : policy_text(inputs.definition(), "dead-letter-exchange"),
+      key ? &*key : policy_text(inputs.definition(), "dead-letter-routing-key")};
   if (own.exchange) return own;
-  if (const auto& queue = entry.retry_override->dead_letter_queue)
+  if (const auto& queue = inputs.retry_override->dead_letter_queue)
     return {&default_exchange, &*queue, "override"};
-  if (!of_rule.queue.empty()) return {&default_exchange, &of_rule.queue, "rule"};
+  if (const SharedRetryRule& rule = inputs.rules->letters)
+    return {&default_exchange, &*rule->info.settings.dead_letter_queue, "rule"};
   return own;
 }
 
@@ -77,22 +65,16 @@ bool may_reach(const Vhost& vhost, const DeadLetterWay& way, const QueueEntry& e
 }
 
 std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_view goal,
-                             const RetryRule* proposed) {
+                             const RuleChange* change) {
   constexpr int kHopsMax = 16;
   for (int hops = 0; hops < kHopsMax && !queue.empty(); ++hops) {
     const auto entry = vhost.find_queue(queue);
-    const QueueType type = entry ? entry->identity().type : QueueType::classic;
-    if (type == QueueType::stream) break;
     // The queue may be missing, or a change of the rules may not have reached it yet.
-    const RuledQueue ruled = entry
-                                 ? ruled_queue(*entry)
-                                 : RuledQueue{queue, type, role_of(queue).kind == QueueRole::work};
-    const auto other = dead_letter_rule(vhost, ruled, proposed ? proposed->info.name : "");
-    const bool wins =
-        proposed && proposed->covers(ruled) && (!other || outranks(*proposed, *other));
-    const RetryRule* rule = wins ? proposed : other.get();
-    const RuleTarget target = rule ? target_of(*rule) : RuleTarget();
-    std::string next = entry ? dead_letter_way(*entry, target).queue() : target.queue;
+    const QueueIdentity identity = entry ? entry->identity() : QueueIdentity{vhost.name, queue};
+    if (identity.type == QueueType::stream) break;
+    QueueInputs inputs = entry ? static_cast<const QueueInputs&>(*entry) : QueueInputs();
+    inputs.rules = SharedValue(choose_rules(vhost, identity, inputs, change));
+    std::string next = dead_letter_way(inputs).queue();
     if (next == goal) return queue;
     queue = std::move(next);
   }

@@ -6,7 +6,7 @@
 #include <string>
 #include <string_view>
 
-#include "broker/registry/registry.h"
+#include "broker/policy/rule_choice.h"
 
 namespace tarry {
 
@@ -20,17 +20,7 @@ struct DeadLetterWay {
   std::string queue() const { return key && !source.empty() ? *key : std::string(); }
 };
 
-/// Returns where this rule sends dead letters. The result is empty if it does not say.
-RuleTarget target_of(const RetryRule& rule);
-/// Returns the rule that wins for this queue among those with a target, or null. The rule with the
-/// name `except` takes no part.
-SharedRetryRule dead_letter_rule(const Vhost& vhost, const RuledQueue& queue,
-                                 std::string_view except = {});
-
-DeadLetterWay dead_letter_way(const QueueEntry& entry, const RuleTarget& of_rule);
-inline DeadLetterWay dead_letter_way(const QueueEntry& entry) {
-  return dead_letter_way(entry, *entry.rule_target);
-}
+DeadLetterWay dead_letter_way(const QueueInputs& inputs);
 
 /// Returns why no dead letter can reach a queue, although the way has an exchange, or "".
 std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way);
@@ -39,10 +29,10 @@ std::string dead_letter_obstacle(const Vhost& vhost, const DeadLetterWay& way);
 bool may_reach(const Vhost& vhost, const DeadLetterWay& way, const QueueEntry& entry);
 /// The same for the queue's own dead letters, also through the dead-letter queues of rules.
 bool dead_letters_to_itself(const Vhost& vhost, const QueueEntry& entry, const DeadLetterWay& way);
-/// Follows the dead-letter queues of rules and overrides from `queue`, as if the rule `proposed`
-/// were set. Returns the queue on that path whose dead letters go to `goal`, or "".
+/// Follows the dead-letter queues of rules and overrides from `queue`, as if the change
+/// had been made. Returns the queue on that path whose dead letters go to `goal`, or "".
 std::string queue_leading_to(const Vhost& vhost, std::string queue, std::string_view goal,
-                             const RetryRule* proposed = nullptr);
+                             const RuleChange* change = nullptr);
 /// Returns a word such as "transient" if the queue can vanish with its messages, or "".
 std::string_view short_lived_kind(const QueueEntry& entry);
 

@@ -3,12 +3,11 @@
 #include <array>
 
 #include "broker/policy/queue_arguments.h"
+#include "broker/policy/retry_keys.h"
 #include "broker/registry/registry.h"
 #include "broker/wording.h"
-#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/queue/setting_table.h"
-#include "tarrymq/retry/policy.h"
 #include "tarrymq/runtime/edit_distance.h"
 #include "tarrymq/runtime/log.h"
 
@@ -17,7 +16,6 @@ namespace {
 
 constexpr std::array kApplyTo = {"all",           "queues", "exchanges", "classic_queues",
                                  "quorum_queues", "streams"};
-constexpr std::string_view kRetryPrefix = "delayed-retry-";
 
 std::string hint_at_nearest_key(std::string_view key, bool operator_policy) {
   constexpr size_t kMistakesMax = 2;
@@ -27,18 +25,17 @@ std::string hint_at_nearest_key(std::string_view key, bool operator_policy) {
         edit_distance(key, row.key()) <= kMistakesMax)
       return "; did you mean " + std::string(row.key()) + "?";
   }
+  for (const std::string& name : retry_key_names()) {
+    if (key.size() <= name.size() + kMistakesMax &&
+        edit_distance(key, name) <= std::min(kMistakesMax, name.size() / 4))
+      return "; did you mean " + name + "?";
+  }
   return "";
 }
 
 std::optional<std::string> complaint_about(std::string_view key, const FieldValue& value,
                                            bool operator_policy) {
   std::string name(key);
-  if (key.starts_with(kRetryPrefix)) {
-    return name +
-           " is a queue argument and cannot be set by a policy; use a retry rule (PUT "
-           "/api/retry-rules/{vhost}/{name}), or for one queue the retry override (PUT "
-           "/api/queues/{vhost}/{queue}/retry)";
-  }
   const QueueArgument* row = find_policy_key(key, operator_policy);
   if (!row) {
     return name + " is not a recognised " + (operator_policy ? "operator policy" : "policy") +
@@ -75,7 +72,7 @@ std::optional<std::string> complaint_about_federation(const PolicyInfo& info,
 bool suits_streams(const FieldTable& definition) {
   return std::ranges::all_of(definition.entries, [](const auto& entry) {
     const QueueArgument* row = find_policy_key(entry.first, false);
-    return row && row->has(QueueArgument::kStreamPolicy);
+    return row ? row->has(QueueArgument::kStreamPolicy) : is_delayed_retry_key(entry.first);
   });
 }
 
@@ -118,18 +115,39 @@ Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_poli
   if (info.definition.empty())
     return bad_request("definition: expected at least one setting, got none");
   for (auto& [key, value] : info.definition.entries) {
+    // These stay as they were written, because Terraform compares them with its own text.
+    if (is_retry_key(info.definition, key)) continue;
     respell_argument("x-" + key, value);
     if (auto complaint = complaint_about(key, value, operator_policy))
       return bad_request(*complaint);
   }
   if (auto complaint = complaint_about_federation(info, source)) return bad_request(*complaint);
-  return std::make_shared<const Policy>(Policy{std::move(info), *pattern, pattern->clues()});
+  const auto rule = rule_of_policy(info, operator_policy);
+  if (!rule) return rule.error();
+  Policy policy{std::move(info), *pattern, pattern->clues()};
+  if (*rule) {
+    if (const auto valid = check_rule_settings(**rule); !valid) return valid.error();
+    const auto kind =
+        operator_policy ? QueueSetting::Source::operator_policy : QueueSetting::Source::policy;
+    policy.rule = std::make_shared<const RetryRule>(RetryRule{**rule, *pattern, {}, kind});
+  }
+  return std::make_shared<const Policy>(std::move(policy));
+}
+
+void respell_policy(FieldTable& definition) {
+  if (!is_retry_key(definition, "max-age")) respell_stream_age(definition, "max-age");
 }
 
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy) {
-  respell_stream_age(info.definition, "max-age");
+  respell_policy(info.definition);
   std::vector<RemovedKey> removed;
+  const auto rule = rule_of_policy(info, operator_policy);
   for (const auto& [key, value] : info.definition.entries) {
+    if (is_retry_key(info.definition, key)) {
+      // A mistake beside `protect` refuses the whole policy.
+      if (!rule && !info.definition.find(kProtectKey)) removed.push_back({key, rule.error().text});
+      continue;
+    }
     if (info.apply_to == "exchanges" && is_federation_key({key, {}})) {
       removed.push_back({key, kNoExchangeFederation});
       continue;
@@ -168,34 +186,11 @@ FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy
     // A delivery-limit of -1 on either side leaves the other side's limit in force.
     const bool mine_is_lower = mine && theirs && mine->integer() && *mine->integer() >= 0 &&
                                (*theirs < 0 || *mine->integer() <= *theirs);
-    if (!mine_is_lower) merged.set(key, value);
+    const bool mine_stays =
+        key == "delayed-retry-min" ? mine && theirs && mine->integer() > theirs : mine_is_lower;
+    if (!mine_stays) merged.set(key, value);
   }
   return merged;
-}
-
-QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
-                                 const FieldTable& definition) {
-  CheckedQueue merged{{}, std::move(declared)};
-  for (const auto& [key, value] : definition.entries) {
-    const QueueArgument* row = find_policy_key(key, false);
-    if (!row || !row->store || !row->values.include(value)) continue;
-    if (value.is_integer() || !arguments.find(row->name)) row->store(value, merged);
-  }
-  QueueSettings& out = merged.settings;
-  if (out.dead_letter_exchange)
-    out.dead_letter_exchange = without_line_ends(*out.dead_letter_exchange);
-  if (!out.delivery_limit && out.retry_enabled) out.delivery_limit = out.retry.default_limit();
-  if (out.delivery_limit == kNoDeliveryLimit) out.delivery_limit.reset();
-  return std::move(out);
-}
-
-QueueSettings stream_settings(QueueSettings declared, const FieldTable& definition) {
-  const QueueSettings ruling = effective_settings({}, {}, definition);
-  for (const auto setting : {&QueueSettings::max_length_bytes, &QueueSettings::max_age_ms,
-                             &QueueSettings::segment_bytes}) {
-    if (ruling.*setting) declared.*setting = ruling.*setting;
-  }
-  return declared;
 }
 
 }  // namespace tarry

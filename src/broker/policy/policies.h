@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "broker/patterns/rule_set.h"
+#include "broker/policy/retry_rule.h"
 #include "tarrymq/amqp/peer_error.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/broker/pattern.h"
@@ -18,6 +19,7 @@ struct Policy {
   PolicyInfo info;
   Pattern pattern;
   std::vector<Pattern::Clue> clues;
+  SharedRetryRule rule{};  // what its retry keys ask for, or null
 };
 using SharedPolicy = std::shared_ptr<const Policy>;
 using PolicySet = RuleSet<Policy>;
@@ -27,11 +29,14 @@ using PolicySet = RuleSet<Policy>;
 Result<SharedPolicy, PeerError> check_policy(PolicyInfo info, bool operator_policy,
                                              bool was_stored = false);
 
+/// Gives a stream's age the spelling that is compared and stored.
+void respell_policy(FieldTable& definition);
+
 struct RemovedKey {
   std::string key, reason;
 };
-/// Removes the keys that an imported policy can do without: unknown ones, and those that have a
-/// bad value and are without effect or only for streams.
+/// Removes the keys that an imported policy can do without: unknown ones, those that have a
+/// bad value and are without effect or only for streams, and delayed-retry-* keys that are refused.
 std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_policy);
 
 enum class PolicyTarget : uint8_t { exchange, classic_queue, quorum_queue, stream };
@@ -44,14 +49,8 @@ bool same_policy(const PolicyInfo& a, const PolicyInfo& b);
 /// if none does.
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target);
 
-/// Both definitions in one: the operator's numbers win where they are lower, its texts always.
+/// Both definitions in one: the operator's numbers win where they are lower, except for the
+/// minimum of the delays, and its texts always.
 FieldTable merge_definitions(const Policy* policy, const Policy* operator_policy);
-/// Merges a policy's definition into the settings that `arguments` gave. Of two numbers the lower
-/// one wins, and otherwise the argument. A queue with retries and without a delivery limit gets the
-/// default one, and one whose lowest limit is -1 gets none (retry-spec 7).
-QueueSettings effective_settings(QueueSettings declared, const FieldTable& arguments,
-                                 const FieldTable& definition);
-/// Does the same for a stream, where the definition rules over the arguments.
-QueueSettings stream_settings(QueueSettings declared, const FieldTable& definition);
 
 }  // namespace tarry

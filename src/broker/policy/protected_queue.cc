@@ -1,7 +1,6 @@
 #include "broker/policy/protected_queue.h"
 
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_retry.h"
 #include "broker/policy/work_queues.h"
 #include "broker/vhost/walk.h"
 
@@ -26,30 +25,16 @@ std::vector<QueueId> first_stops(const Vhost& vhost, const QueueEntry& entry,
 
 }  // namespace
 
-MergedFlow harmless_flow(const QueueIdentity& identity, const QueueEntry& entry,
-                         const RetryRule& protection) {
-  MergedFlow out{protection.info.flow, {}};
-  if (protection.spells_out(identity.name)) return out;
-  const QueueRole role = role_of(identity, entry);
-  // The time in a wait queue would be added to the due time.
-  if (role.kind == QueueRole::wait || role.kind == QueueRole::wait_or_work)
-    out.leave_to_work_queues("job_due_by", role.reason);
-  // Their consumers hold messages on purpose.
-  if (role.kind == QueueRole::wait || role.kind == QueueRole::dead_letter)
-    out.leave_to_work_queues("job_deadline", role.reason);
-  return out;
-}
-
-Looks looks_of(const QueueIdentity& identity, const QueueEntry& entry) {
-  const SharedRetryRule& protection = entry.flow().protection;
-  if (!protection || protection->spells_out(identity.name)) return Looks::at_nothing;
+Looks looks_of(const QueueIdentity& identity, const QueueInputs& inputs) {
+  const ChosenRules& rules = *inputs.rules;
+  if (!rules.protection || rules.protection->spells_out(identity.name)) return Looks::at_nothing;
   // Somebody else has asked for returns to count.
-  if (has_own_retries(identity, entry, *entry.retry_override) ||
-      (entry.retry_rule && entry.retry_rule != protection && gives_retries(*entry.retry_rule)) ||
-      entry.declared->delivery_limit || entry.retry_override->limit ||
-      (entry.definition.find("delivery-limit") && !asks_for_no_limit(entry)))
+  if (has_own_retries(identity, inputs) ||
+      (rules.retries && rules.retries != rules.protection && gives_retries(*rules.retries)) ||
+      inputs.declared->delivery_limit || inputs.retry_override->limit ||
+      (rules.definition.find("delivery-limit") && !asks_for_no_limit(inputs)))
     return Looks::at_nothing;
-  switch (role_of(identity, entry).kind) {
+  switch (role_of(identity, inputs).kind) {
     case QueueRole::reply:
       return Looks::at_replies;
     case QueueRole::wait:
@@ -60,12 +45,13 @@ Looks looks_of(const QueueIdentity& identity, const QueueEntry& entry) {
   }
 }
 
-bool keeps_own_retry_loop(const Vhost& vhost, const QueueEntry& entry) {
-  const QueueFlow& flow = entry.flow();
-  const DeadLetterWay way = dead_letter_way(entry);
-  if (!flow.protection || !way.exchange || !way.source.empty() ||
-      flow.changes.find("retry_rejected") ||
-      (flow.rule && flow.rule != flow.protection && flow.rule->info.flow.find("retry_rejected")))
+bool keeps_own_retry_loop(const Vhost& vhost, const QueueEntry& entry, const QueueInputs& inputs) {
+  const ChosenRules& rules = *inputs.rules;
+  const DeadLetterWay way = dead_letter_way(inputs);
+  if (!rules.protection || !way.exchange || !way.source.empty() ||
+      inputs.flow_override->find("retry_rejected") ||
+      (rules.flow && rules.flow != rules.protection &&
+       rules.flow->info.flow.find("retry_rejected")))
     return false;
   return std::ranges::any_of(first_stops(vhost, entry, way), [&](QueueId id) {
     const auto found = vhost.by_id.find(id);
@@ -73,7 +59,7 @@ bool keeps_own_retry_loop(const Vhost& vhost, const QueueEntry& entry) {
         found == vhost.by_id.end() ? nullptr : vhost.find_queue(found->second->identity.name);
     if (!stop || stop->handle == entry.handle) return stop != nullptr;
     const DeadLetterWay onward = dead_letter_way(*stop);
-    return (stop->declared->message_ttl_ms || stop->definition.find("message-ttl")) &&
+    return (stop->declared->message_ttl_ms || stop->definition().find("message-ttl")) &&
            onward.source.empty() && may_reach(vhost, onward, entry);
   });
 }

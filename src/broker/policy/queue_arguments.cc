@@ -81,7 +81,7 @@ constexpr QueueArgument kRows[] = {
     {"x-stream-filter", kAny, kAllTypes | kFeed},
     {"x-stream-match-unfiltered", kAny, kAllTypes | kFeed},
     {"x-filter-match-type", kAny, kAllTypes | kFeed},
-    // all_rows() adds the other retry and flow settings, which policies do not have.
+    // all_rows() adds the other retry and flow settings. retry_keys.h has those of policies.
     {"x-delivery-limit", integer(-1), kQueues | kPolicies | kSetting,
      lower<&QueueSettings::delivery_limit>},
     // Exchanges have these too, or alone. deduplication_of() and the routing module check them.
@@ -104,7 +104,8 @@ constexpr QueueArgument kRows[] = {
     {"x-queue-leader-locator", kText, kStreamPolicy | kNoEffect},
     {"x-queue-master-locator", kAny, kAllTypes | kNoEffect},
     {"x-queue-master-locator", kText, kPolicies | kNoEffect},
-    {"x-consumer-disconnected-timeout", integer(), kAllTypes | kNoEffect},
+    {"x-consumer-disconnected-timeout", integer(),
+     kAllTypes | kPolicies | kStreamPolicy | kNoEffect},
     {"x-quorum-initial-group-size", integer(1), kQuorum | kNoEffect},
     {"x-quorum-target-group-size", integer(1), kQuorum | kNoEffect},
     {"x-target-group-size", integer(1), kPolicies | kNoEffect},

@@ -66,6 +66,11 @@ struct QueueArgument {
                : type == QueueType::quorum ? kQuorum
                                            : kClassic);
   }
+  bool has_effect_on(QueueType type) const {
+    // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
+    if (type == QueueType::stream && name == "x-consumer-timeout") return false;
+    return is_argument_of(type) && !has(kNoEffect);
+  }
   bool is_policy_key(bool of_operator) const { return has(of_operator ? kPolicies : kPolicy); }
 };
 

@@ -25,6 +25,13 @@ std::vector<std::string> words_of_pattern(std::string_view pattern) {
   return words;
 }
 
+std::string source_label(QueueSetting::Source source, const std::string& name) {
+  const char* kind = source == QueueSetting::Source::policy ? "policy '" : "operator policy '";
+  return (source == QueueSetting::Source::rule ? "retry rule '" : kind) + name + "'";
+}
+
+std::string RetryRule::label() const { return source_label(source, info.name); }
+
 bool RetryRule::spells_out(std::string_view queue) const {
   return info.pattern.starts_with('^') && info.pattern.ends_with('$') &&
          (info.pattern.find_first_of("*+{") == std::string::npos ||
@@ -38,9 +45,7 @@ bool RetryRule::admits(const RuledQueue& queue) const {
   return info.apply_to != (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues");
 }
 
-Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info, Pattern::Source source) {
-  if (info.name.empty() || info.name.size() > kNameBytesMax)
-    return bad_request("the name of a retry rule must be 1 to 255 bytes long");
+Result<void, PeerError> check_rule_settings(const RetryRuleInfo& info) {
   const RetryOverride& settings = info.settings;
   if (info.apply_to != "queues" && info.apply_to != "classic_queues" &&
       info.apply_to != "quorum_queues" && info.apply_to != kWorkQueues) {
@@ -57,6 +62,13 @@ Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info, Pattern:
     return bad_request(kFirstDelayMissing);
   if (info.protects && (!settings.has_first_delay() || settings.disables()))
     return bad_request("protects: such a rule must give retries, so it needs min or delays");
+  return {};
+}
+
+Result<SharedRetryRule, PeerError> check_retry_rule(RetryRuleInfo info, Pattern::Source source) {
+  if (info.name.empty() || info.name.size() > kNameBytesMax)
+    return bad_request("the name of a retry rule must be 1 to 255 bytes long");
+  if (const auto valid = check_rule_settings(info); !valid) return valid.error();
   auto pattern = Pattern::compile(info.pattern, source);
   if (!pattern) return bad_request("pattern: " + pattern.error());
   return std::make_shared<const RetryRule>(RetryRule{std::move(info), *pattern, pattern->clues()});

@@ -31,8 +31,13 @@ struct RetryRule {
   RetryRuleInfo info;
   Pattern pattern;
   std::vector<Pattern::Clue> clues;
+  QueueSetting::Source source = QueueSetting::Source::rule;  // or the kind of its policy
   std::vector<std::string> words = words_of_pattern(info.pattern);
+  FieldTable retry_values = retry_values_of(info.settings);
 
+  bool is_of_policy() const { return source != QueueSetting::Source::rule; }
+  /// Returns a text such as "retry rule 'shop'".
+  std::string label() const;
   /// A rule leaves its own dead-letter queue alone.
   bool spares(std::string_view queue) const { return info.settings.dead_letter_queue == queue; }
   bool excepts(std::string_view queue) const { return std::ranges::count(info.except, queue) > 0; }
@@ -61,15 +66,12 @@ inline bool gives_target(const RetryRule& rule) {
 }
 inline bool is_from_protect(const RetryRule& rule) { return rule.info.protects; }
 
-/// The queue to which a rule sends dead letters.
-struct RuleTarget {
-  std::string rule, queue;
-  bool takes_only_failures = false;  // The rule protects.
-  friend bool operator==(const RuleTarget&, const RuleTarget&) = default;
-};
-
-/// The error is a 400.
+/// The error of these two is a 400. The first checks all but the name and the pattern.
+Result<void, PeerError> check_rule_settings(const RetryRuleInfo& info);
 Result<SharedRetryRule, PeerError> check_retry_rule(
     RetryRuleInfo info, Pattern::Source source = Pattern::Source::request);
+
+/// Returns words such as "policy 'p'" for a rule or a policy.
+std::string source_label(QueueSetting::Source source, const std::string& name);
 
 }  // namespace tarry

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "broker/policy/queue_arguments.h"
+#include "broker/policy/retry_keys.h"
 #include "broker/policy/rule_sweeps.h"
 #include "broker/registry/in_force.h"
 #include "broker/stored/definition_codec.h"
@@ -125,7 +125,12 @@ bool too_slow_on_names(const Registry& registry, std::string_view vhost_name,
 
 Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info,
                                                bool for_operators) {
-  respell_stream_age(info.definition, "max-age");
+  respell_policy(info.definition);
+  if (needs_format_17(info.definition) && !core.may_use_format(17)) {
+    return bad_request(
+        "retry keys and consumer-disconnected-timeout need the cluster format 17; run tarrymqctl "
+        "cluster finish-upgrade once all nodes have this version");
+  }
   const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   auto policy = refuse_if_slow(core, check_policy(std::move(info), for_operators));

@@ -1,7 +1,7 @@
 #pragma once
 
-// Chooses the retry rules of a queue (flow-spec 4). These functions need the registry's lock, and a
-// shared one is enough.
+// Chooses the policies and the retry rules of a queue (retry-spec 43, flow-spec 4). These functions
+// need the registry's lock, and a shared one is enough.
 
 #include <string>
 
@@ -9,24 +9,24 @@
 
 namespace tarry {
 
-/// What somebody would do to the rules of a vhost.
+/// What somebody would do to the policies and rules of a vhost.
 struct RuleChange {
-  RetryRuleSet put;
-  std::string removed;
+  template <class Rule>
+  struct Edit {
+    RuleSet<Rule> put;
+    std::string removed;
+  };
+  Edit<RetryRule> rules;
+  Edit<Policy> policies, operator_policies;
 };
 
-/// The rules that win for a queue in each of the three kinds, and the rule of `protect` that fills
-/// their gaps. Each may be null.
-struct ChosenRules {
-  SharedRetryRule retries, flow, letters, protection;
-};
-/// Chooses as if the change had been made.
-ChosenRules choose_rules(const Vhost& vhost, const RuledQueue& queue,
-                         const RuleChange* change = nullptr);
-
-/// Gives these rules to the entry. Returns false if it had them already.
-bool give_rules(ChosenRules rules, QueueEntry& entry);
-/// Makes the new entry `trial` a copy of `entry` with other rules, to see what they would do.
-void try_rules(const QueueEntry& entry, const ChosenRules& rules, QueueEntry& trial);
+/// Chooses as if the change had been made. It does not look at `inputs.rules`.
+ChosenRules choose_rules(const Vhost& vhost, const QueueIdentity& identity,
+                         const QueueInputs& inputs, const RuleChange* change = nullptr);
+/// Chooses only among the retry rules.
+ChosenRules choose_retry_rules(const Vhost& vhost, const RuledQueue& queue,
+                               const RuleChange* change = nullptr);
+/// Returns the inputs that the queue would have after the change.
+QueueInputs inputs_after(const Vhost& vhost, const QueueEntry& entry, const RuleChange& change);
 
 }  // namespace tarry

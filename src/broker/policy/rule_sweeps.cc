@@ -5,7 +5,6 @@
 #include <utility>
 
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/queue_retry.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -116,15 +115,15 @@ void RuleSweeps::sweep_names(Vhost& vhost, Sweep& sweep, Slice& slice, Updates& 
 
 bool RuleSweeps::visit(const Vhost& vhost, QueueEntry& entry, Sweep& sweep) {
   const QueueIdentity& identity = entry.identity();
-  const bool had_retries = has_retries(identity, entry, *entry.retry_override);
-  const bool has_new_policy = Registry::refresh_policy(vhost, identity, entry);
-  if (!Registry::refresh_retry_rule(vhost, identity, entry)) return has_new_policy;
-  log_if_rule_skips(entry);
-  const RetryRule* rule = ruling_retry_rule(identity, entry);
-  if (rule && !had_retries && has_retries(identity, entry, *entry.retry_override)) {
+  const bool had_retries = has_retries(identity, entry);
+  const SharedRetryRule earlier = entry.rules->retries;
+  if (!Registry::refresh_rules(vhost, identity, entry)) return false;
+  const SharedRetryRule& rule = entry.rules->retries;
+  if (rule != earlier) log_if_rule_skips(identity, entry);
+  if (!had_retries && has_retries(identity, entry)) {
     entry.companion_gone_at.reset();
-    if (!dead_letter_way(entry).exchange) {
-      Unprotected& queues = sweep.unprotected[rule->info.name];
+    if (rule && !dead_letter_way(entry).exchange) {
+      Unprotected& queues = sweep.unprotected[rule->label()];
       if (queues.count++ == 0) queues.example = identity.name;
     }
   }
@@ -142,7 +141,7 @@ void RuleSweeps::finish(const Vhost& vhost, Sweep sweep) {
       break;
     }
     log_for("broker")->warn(
-        "retry rule '{}' in vhost '{}' has turned retries on for {} queue(s) without a dead-letter "
+        "{} in vhost '{}' has turned retries on for {} queue(s) without a dead-letter "
         "exchange, such as '{}'; they drop a message that reaches the delivery limit",
         rule, vhost.name, queues.count, queues.example);
   }

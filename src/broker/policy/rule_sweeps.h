@@ -42,7 +42,7 @@ class RuleSweeps {
     bool knows_targets = false;
     bool at_exchanges = false;
     std::string next_name;
-    std::map<std::string, Unprotected> unprotected;  // by the rule's name
+    std::map<std::string, Unprotected> unprotected;  // by the rule's label
 
     bool may_affect(std::string_view name) const;
   };

@@ -6,7 +6,7 @@
 
 #include <string_view>
 
-#include "broker/registry/registry.h"
+#include "broker/policy/queue_inputs.h"
 
 namespace tarry {
 
@@ -16,13 +16,16 @@ struct QueueRole {
   std::string_view reason{};  // such as "named like a wait queue", and "" for work
 };
 
-QueueRole role_of(const QueueIdentity& identity, const QueueEntry& entry);
-/// The same for a queue of which only the name is known.
-QueueRole role_of(std::string_view name);
-
-RuledQueue ruled_queue(const QueueIdentity& identity, const QueueEntry& entry);
-inline RuledQueue ruled_queue(const QueueEntry& entry) {
-  return ruled_queue(entry.identity(), entry);
+/// `definition` is that of the queue's policies.
+QueueRole role_of(const QueueIdentity& identity, const QueueSettings& declared,
+                  const FieldTable& definition);
+inline QueueRole role_of(const QueueIdentity& identity, const QueueInputs& inputs) {
+  return role_of(identity, *inputs.declared, inputs.definition());
+}
+RuledQueue ruled_queue(const QueueIdentity& identity, const QueueSettings& declared,
+                       const FieldTable& definition);
+inline RuledQueue ruled_queue(const QueueIdentity& identity, const QueueInputs& inputs) {
+  return ruled_queue(identity, *inputs.declared, inputs.definition());
 }
 
 }  // namespace tarry

@@ -4,13 +4,7 @@
 #include <array>
 #include <shared_mutex>
 
-#include "broker/policy/dead_letter_way.h"
-#include "broker/policy/protected_queue.h"
-#include "broker/policy/queue_arguments.h"
-#include "broker/policy/queue_flow.h"
-#include "broker/policy/queue_retry.h"
 #include "broker/policy/rule_choice.h"
-#include "broker/policy/work_queues.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_memory.h"
@@ -52,13 +46,6 @@ bool is_reserved_name(std::string_view name) { return name.starts_with("amq."); 
 
 bool is_system_exchange(std::string_view name) { return name.empty() || is_reserved_name(name); }
 
-FlowValues QueueFlow::rule_values() const {
-  FlowValues values = protection ? protection->info.flow : FlowValues();
-  if (!rule) return values;
-  for (const auto& [name, value] : rule->info.flow.entries) values.set(name, value);
-  return values;
-}
-
 void QueueFlow::set_pause(std::optional<Pause> given) {
   pause = std::move(given);
   pause_claim.set(pause ? sizeof *this + pause->note.size() : 0);
@@ -70,11 +57,6 @@ void QueueFlow::set_exceptions(GroupExceptions all) {
   for (const auto& named : all) bytes += kNodeBytes + named.first.size();
   exceptions_claim.set(bytes);
   exceptions = all.empty() ? nullptr : std::make_shared<const GroupExceptions>(std::move(all));
-}
-
-const std::string* QueueEntry::stream_source() const {
-  const FieldValue* source = arguments.find(kStreamSource);
-  return source ? source->text() : nullptr;
 }
 
 const QueueFlow& QueueEntry::flow() const {
@@ -131,7 +113,7 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
   if (entry->identity().type == QueueType::holding) ++holding_queues;
   if (const std::string* stream = entry->stream_source()) fed_queues[*stream].insert(entry.get());
   add_override_source(*this, *entry);
-  note_if_federated(entry->identity(), entry->definition);
+  note_if_federated(entry->identity(), entry->definition());
   entry->position = queue_index.add(*entry, *entry->handle);
   const std::string& queue = entry->identity().name;
   queues_by_name.emplace_hint(queues_by_name.end(), queue, entry.get());
@@ -142,9 +124,11 @@ void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
 std::vector<std::string> Vhost::refresh_rule_targets() {
   mutex.check_exclusive();
   std::set<std::string, std::less<>> named;
-  for (const auto& [rule_name, rule] : retry_rules) {
-    if (const auto& target = rule->info.settings.dead_letter_queue) named.insert(*target);
-  }
+  const auto add = [&named](const SharedRetryRule& rule) {
+    if (rule && gives_target(*rule)) named.insert(*rule->info.settings.dead_letter_queue);
+  };
+  for (const auto& one : retry_rules) add(one.second);
+  for (const auto& one : policies) add(one.second->rule);
   std::vector<std::string> changed;
   std::ranges::set_symmetric_difference(named, rule_targets, std::back_inserter(changed));
   rule_targets = std::move(named);
@@ -180,7 +164,7 @@ void Vhost::drop_queue(const QueueEntry& entry) {
     if (fed->second.empty()) fed_queues.erase(fed);
   }
   drop_override_source(*this, entry);
-  note_if_federated(entry.identity(), entry.definition);
+  note_if_federated(entry.identity(), entry.definition());
   queues_by_name.erase(entry.identity().name);
   queues.erase(queues.find(entry.identity().name));
   ++version;
@@ -342,37 +326,17 @@ bool Registry::unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& ba
   return true;
 }
 
-bool Registry::refresh_policy(const Vhost& vhost, const QueueIdentity& identity,
-                              QueueEntry& entry) {
+bool Registry::refresh_rules(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry) {
   vhost.mutex.check_exclusive();
-  if (identity.type == QueueType::holding) return false;
-  const PolicyTarget target = policy_target(identity.type);
-  const Policy* policy = ruling_policy(vhost.policies, identity.name, target);
-  const Policy* operator_policy = ruling_policy(vhost.operator_policies, identity.name, target);
-  entry.policy = SharedValue(policy ? policy->info.name : std::string());
-  entry.operator_policy = SharedValue(operator_policy ? operator_policy->info.name : std::string());
-  FieldTable merged = merge_definitions(policy, operator_policy);
-  // The definition rules over a stream's argument, but an operator's limit may only lower that.
-  constexpr std::string_view kSize = "max-length-bytes";
-  if (const FieldValue* cap = merged.find(kSize);
-      cap && target == PolicyTarget::stream && !(policy && policy->info.definition.find(kSize)) &&
-      entry.declared->max_length_bytes.value_or(UINT64_MAX) <
-          static_cast<uint64_t>(*cap->integer()))
-    merged.erase(kSize);
-  if (merged == entry.definition) return false;
-  note_if_federated(identity, entry.definition);
-  note_if_federated(identity, merged);
-  entry.definition = std::move(merged);
+  ChosenRules chosen = choose_rules(vhost, identity, entry);
+  if (chosen == *entry.rules) return false;
+  if (chosen.definition != entry.definition()) {
+    note_if_federated(identity, entry.definition());
+    note_if_federated(identity, chosen.definition);
+  }
+  entry.rules = SharedValue(std::move(chosen));
   ++entry.revision;
   return true;
-}
-
-bool Registry::refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
-                                  QueueEntry& entry) {
-  vhost.mutex.check_exclusive();
-  if (identity.type == QueueType::holding || identity.type == QueueType::stream) return false;
-  if (vhost.retry_rules.empty()) return give_rules({}, entry);
-  return give_rules(choose_rules(vhost, ruled_queue(identity, entry)), entry);
 }
 
 void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
@@ -384,54 +348,25 @@ void Registry::refresh_policy(const Vhost& vhost, Exchange& exchange) {
                                                                : std::nullopt);
 }
 
-QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
+Resolved Registry::resolve(const QueueIdentity& identity, const QueueInputs& inputs) const {
   mutex.check_held();
-  QueueSettings own = *entry.declared;
-  own.revision = entry.revision;
-  if (identity.type == QueueType::stream) return stream_settings(std::move(own), entry.definition);
-  merge_retry_settings(identity, entry, own);
-  merge_flow_settings(identity, entry, own);
-  own.looks = looks_of(identity, entry);
-  own = effective_settings(std::move(own), entry.arguments, entry.definition);
-  if (const DeadLetterWay way = dead_letter_way(entry); !way.source.empty()) {
-    own.dead_letter_exchange = *way.exchange;
-    own.dead_letter_routing_key = way.key ? std::optional(*way.key) : std::nullopt;
-    own.dead_letter_at_least_once = true;
-    own.dead_letters_only_failures = way.source == "rule" && entry.rule_target->takes_only_failures;
-  }
-  // A fed queue is nearly always full, so it would drop a message whenever another came back.
-  if (entry.stream_source()) own.overflow = Overflow::hold_feed;
-  decide_keeping(identity, entry, own);
-  // This comes last, because these ids do not make the queue keep jobs (job-spec 1).
-  if (identity.deduplication && !identity.deduplication->asks_for_cache) {
-    FlowSettings jobs = own.jobs ? *own.jobs : FlowSettings();
-    jobs.job_id_by = KeySource{KeySource::Kind::header, identity.deduplication->header};
-    jobs.job_keep = JobKeep::first;
-    own.jobs = std::make_shared<const FlowSettings>(std::move(jobs));
-  }
-  if (!own.consumer_timeout_ms) own.consumer_timeout_ms = consumer_timeout_ms;
-  return own;
-}
-
-/// See retry-spec 50.
-void Registry::decide_keeping(const QueueIdentity& identity, const QueueEntry& entry,
-                              QueueSettings& settings) const {
-  if (!identity.durable) return;
-  const auto vhost = vhosts->find(identity.vhost);
-  settings.takes_dead_letters =
+  const auto vhost = identity.durable ? vhosts->find(identity.vhost) : vhosts->end();
+  const bool takes_dead_letters =
       vhost != vhosts->end() && (vhost->second->rule_targets.contains(identity.name) ||
                                  vhost->second->override_sources.contains(identity.name));
-  settings.keeps_jobs = settings.retry_enabled || settings.jobs || settings.takes_dead_letters ||
-                        identity.type == QueueType::holding;
-  if (!settings.keeps_jobs) return;
-  settings.stores_every_message = stores_every_job;
-  const QueueSettings& own = *entry.declared;
-  // Nobody uses a dead-letter queue, so a policy that removes unused queues would always take it.
-  if (settings.takes_dead_letters) settings.expires_ms = own.expires_ms;
-  settings.expires_from_policy = settings.expires_ms != own.expires_ms;
-  settings.ttl_from_policy = settings.message_ttl_ms != own.message_ttl_ms;
-  settings.length_from_policy =
-      settings.max_length != own.max_length || settings.max_length_bytes != own.max_length_bytes;
+  return tarry::resolve(identity, inputs,
+                        {stores_every_job, takes_dead_letters, consumer_timeout_ms});
+}
+
+QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
+  QueueSettings settings = resolve(identity, entry).settings;
+  settings.revision = entry.revision;
+  if (!entry.own_flow) return settings;
+  FlowSettings flow = settings.flow ? *settings.flow : FlowSettings();
+  flow.paused_until_ms = entry.own_flow->pause_ends_ms();
+  if (flow.group_by) flow.exceptions = entry.own_flow->exceptions;
+  if (flow != FlowSettings()) settings.flow = std::make_shared<const FlowSettings>(flow);
+  return settings;
 }
 
 std::string meant_queue(const Vhost& vhost, std::string_view name) {

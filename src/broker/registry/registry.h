@@ -16,8 +16,7 @@
 #include <utility>
 #include <vector>
 
-#include "broker/policy/policies.h"
-#include "broker/policy/retry_rule.h"
+#include "broker/policy/resolve.h"
 #include "broker/registry/queue_index.h"
 #include "broker/registry/registry_mutex.h"
 #include "tarrymq/amqp/field_table.h"
@@ -74,47 +73,34 @@ class Reservations {
   std::map<std::string, std::vector<Task>, std::less<>> waiting_;
 };
 
-/// The sources of a queue's flow settings (flow-spec 3), its pause and its exceptions.
+/// A queue's pause, and the exceptions of its groups.
 struct QueueFlow {
-  FlowValues declared, changes;
-  SharedRetryRule rule;  // It wins for this name among the rules with flow settings.
-  SharedRetryRule protection;  // The rule of `protect` supplies what the winning rules lack.
   std::optional<Pause> pause;
   std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
   MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};
 
-  FlowValues rule_values() const;
   void set_pause(std::optional<Pause> given);
   /// Returns the value for FlowSettings::paused_until_ms.
   uint64_t pause_ends_ms() const { return pause ? pause->until_ms.value_or(UINT64_MAX) : 0; }
   void set_exceptions(GroupExceptions all);
 };
 
-struct QueueEntry {
+struct QueueEntry : QueueInputs {
   std::shared_ptr<QueueHandle> handle;
   bool durable = false;  // as declared; handle->identity.durable is false for an exclusive one
   bool is_older_than_stream = false;    // So that stream feeds it from its first message.
   uint32_t position = 0;         // in Vhost::queue_index
-  uint32_t position_in_owner = 0;  // in ExclusiveQueues::queues
-  FieldTable arguments;            // as declared; they never change
-  SharedValue<QueueSettings> declared;        // by the arguments alone
-  SharedValue<RetryOverride> retry_override;  // retry-spec 36
-  SharedRetryRule retry_rule;    // It wins for this name, but the queue may be unfit for it.
-  SharedValue<RuleTarget> rule_target;  // of the rule that wins among those that have one
+  uint32_t position_in_owner = 0;       // in ExclusiveQueues::queues
   std::unique_ptr<QueueFlow> own_flow;  // Most queues never need it.
   uint32_t revision = 0;         // of the settings; raise it whenever one of their sources changes
   ConnectionId exclusive_owner;  // 0: not exclusive
   /// retries_scheduled when an operator deleted the companion: it is back with the next one
   /// (retry-spec 18).
   std::optional<uint64_t> companion_gone_at;
-  SharedValue<std::string> policy, operator_policy;
-  FieldTable definition;          // of both policies, merged
   LazyContainer<std::set<std::string>> sources;  // exchanges with a binding to it
   MemoryClaim claim{process_memory.definitions, kQueueClaimBytes};
 
   const QueueIdentity& identity() const { return handle->identity; }
-  /// Returns the name of the stream that feeds the queue, or null.
-  const std::string* stream_source() const;
   const QueueFlow& flow() const;
   QueueFlow& changed_flow();
   bool stored() const { return handle->identity.durable; }  // it has a definition on disk
@@ -159,7 +145,8 @@ struct Vhost {
   ByName<std::set<QueueEntry*>> fed_queues;  // by the name of their stream, which may be missing
   /// For each dead-letter queue that overrides name, the names of their queues.
   ByName<std::set<std::string_view>> override_sources;
-  std::set<std::string, std::less<>> rule_targets;  // the dead-letter queues that rules name
+  std::set<std::string, std::less<>>
+      rule_targets;  // the dead-letter queues that rules and policies name
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
   /// The open connections whose declaration of an exclusive queue waits for a reserved name.
@@ -246,18 +233,15 @@ class Registry {
   /// Returns true if there was one. The caller removes an auto-delete exchange that is left empty.
   bool unbind(Vhost& vhost, const BindingSpec& spec, DefinitionBatch& batch);
 
-  /// Computes what policies say about the queue; true if that changed since. The settings are then
-  /// to be applied.
-  static bool refresh_policy(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
+  /// Gives the queue the policies and rules that win for it. Returns true if that is a change. The
+  /// settings are then to be applied.
+  static bool refresh_rules(const Vhost& vhost, const QueueIdentity& identity, QueueEntry& entry);
   static void refresh_policy(const Vhost& vhost, Exchange& exchange);
-  /// The same for the retry rules of a queue (retry-spec 43, flow-spec 4).
-  static bool refresh_retry_rule(const Vhost& vhost, const QueueIdentity& identity,
-                                 QueueEntry& entry);
+  Resolved resolve(const QueueIdentity& identity, const QueueInputs& inputs) const;
+  /// Returns the settings to give to the queue.
   QueueSettings effective(const QueueIdentity& identity, const QueueEntry& entry) const;
 
  private:
-  void decide_keeping(const QueueIdentity& identity, const QueueEntry& entry,
-                      QueueSettings& settings) const;
   std::optional<Destination> destination_of(const Vhost& vhost, const BindingSpec& spec,
                                             bool& stored) const;
 };

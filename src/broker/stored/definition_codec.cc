@@ -355,6 +355,7 @@ constexpr KindRow kKindRows[] = {
     {Kind::schedule, "schedule", fields_of<ScheduleSpec>, {kVhostPart, "name"}},
     {Kind::schedule_state, "schedule_state", fields_of<ScheduleState>, {kVhostPart, "name"}},
     {Kind::trash, "trash", fields_of<StoredTrash>, {kVhostPart, "name"}},
+    {Kind::priority_lanes, "priority_lanes", [](Visitor&) {}, {}},
 };
 // clang-format on
 
@@ -385,6 +386,7 @@ bool is_stored_id(const std::string& text) {
 // -- Keys
 
 std::string vhost_key(std::string_view vhost) { return make_key(Kind::vhost, {vhost}); }
+std::string priority_lanes_key() { return make_key(Kind::priority_lanes, {}); }
 std::string user_key(std::string_view user) { return make_key(Kind::user, {user}); }
 std::string permission_key(std::string_view vhost, std::string_view user) {
   return make_key(Kind::permission, {vhost, user});
@@ -473,7 +475,7 @@ static StoredQueue stored_queue_of(const QueueEntry& entry) {
   queue.declare.auto_delete = entry.identity().auto_delete;
   queue.declare.arguments = entry.arguments;
   queue.retry_override = *entry.retry_override;
-  queue.flow_override = entry.flow().changes;
+  queue.flow_override = *entry.flow_override;
   queue.pause = entry.flow().pause;
   return queue;
 }

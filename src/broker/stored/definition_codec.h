@@ -39,10 +39,13 @@ enum class Kind : uint8_t {
   stream_place,
   schedule,
   schedule_state,
-  trash
+  trash,
+  priority_lanes
 };
 
 std::string vhost_key(std::string_view vhost);
+/// This mark keeps older versions from starting on data whose quorum queues have several lanes.
+std::string priority_lanes_key();
 std::string user_key(std::string_view user);
 std::string permission_key(std::string_view vhost, std::string_view user);
 std::string topic_permission_key(std::string_view vhost, std::string_view user,

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <map>
 
+#include "broker/policy/retry_keys.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/stored/stored_ttls.h"
 #include "broker/wording.h"
@@ -22,7 +23,35 @@ std::optional<uint32_t> minor_number(std::string_view version) {
 }
 
 /// Returns the newest format that a version reads as this one writes it, or 0 if there is none.
-uint32_t format_of_version(uint32_t minor) { return minor >= 22 ? 16 : minor == 21 ? 15 : 0; }
+uint32_t format_of_version(uint32_t minor) {
+  return minor >= 24 ? 17 : minor >= 22 ? 16 : minor == 21 ? 15 : 0;
+}
+
+bool has_priority_lanes(const DataSurvey& data) {
+  return std::ranges::any_of(data.definitions, [](const auto& stored) {
+    return stored.first == definition::priority_lanes_key();
+  });
+}
+
+/// Returns a line for each policy with keys of format 17.
+std::string newer_policies(const DataSurvey& data) {
+  using definition::Kind;
+  std::string lines;
+  for (const auto& [key, value] : data.definitions) {
+    const auto read = definition::decode(key, value);
+    if (!read || (read->key.kind != Kind::policy && read->key.kind != Kind::operator_policy))
+      continue;
+    const auto policy = definition::object_from<PolicyInfo>(read->key.parts, read->table);
+    if (!needs_format_17(policy.definition)) continue;
+    const char* kind = read->key.kind == Kind::policy ? "policy" : "operator policy";
+    add_listed(lines,
+               printable(named(kind, policy.name, policy.vhost)) +
+                   ": the older version knows neither retry keys nor "
+                   "consumer-disconnected-timeout. Remove them, and check again.",
+               "\n");
+  }
+  return lines;
+}
 
 /// Returns a line for each queue whose backlog only format 16 protects.
 std::string protected_backlogs(const DataSurvey& data) {
@@ -65,8 +94,14 @@ Result<std::string, std::string> obstacle_to_going_back(std::string_view version
     return {kAsError,
             fmt::format("expected a version up to {}, got '{}'", kVersion, printable(version))};
   }
-  const uint32_t format = std::max(cluster_format, 15U), known = format_of_version(*minor);
-  if (format <= known) return {kAsValue, known < 16 ? protected_backlogs(data) : ""};
+  const uint32_t format = std::max(cluster_format, has_priority_lanes(data) ? 17U : 15U);
+  const uint32_t known = format_of_version(*minor);
+  if (format <= known) {
+    std::string lines = known < 17 ? newer_policies(data) : "";
+    if (const std::string more = known < 16 ? protected_backlogs(data) : ""; !more.empty())
+      add_listed(lines, more, "\n");
+    return {kAsValue, lines};
+  }
   return {kAsValue, fmt::format("Version 0.{} cannot use this data, which has the format {}. To go "
                                 "back, restore the backup from before the upgrade.",
                                 *minor, format)};

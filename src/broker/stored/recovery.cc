@@ -187,6 +187,7 @@ Result<void, std::string> Recovery::sort_in(const RawDefinition& raw) {
                 object_from<StreamPlace>(parsed.parts, table));
     return {};
   }
+  if (parsed.kind == Kind::priority_lanes) core_.has_priority_lanes = true;
   if (restore_hidden_parameter(core_, key, parsed, table)) return {};
   stored_[parsed.kind].push_back({std::move(parsed.parts), std::move(table), key});
   return {};
@@ -334,20 +335,17 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   log_argument_hints(vhost->name, name, stored.declare.arguments);
   r = {vhost, stored.id, std::make_unique<QueueIdentity>(std::move(checked->identity)),
        std::make_shared<QueueEntry>()};
-  r.entry->arguments = std::move(stored.declare.arguments);
+  r.entry->set_arguments(std::move(stored.declare.arguments), *checked);
   r.entry->durable = true;
-  r.entry->declared = SharedValue(std::move(checked->settings));
-  if (!checked->flow.empty()) r.entry->changed_flow().declared = std::move(checked->flow);
   r.entry->retry_override = SharedValue(stored.retry_override);
-  if (!stored.flow_override.empty()) r.entry->changed_flow().changes = stored.flow_override;
+  r.entry->flow_override = SharedValue(stored.flow_override);
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
                                                    core_.clock.wall_now().floor_ms();
   if (stored.pause && !pause_has_ended) r.entry->changed_flow().set_pause(stored.pause);
   r.has_changed = pause_has_ended;
   const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
   if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
-  Registry::refresh_policy(*vhost, *r.identity, *r.entry);
-  Registry::refresh_retry_rule(*vhost, *r.identity, *r.entry);
+  Registry::refresh_rules(*vhost, *r.identity, *r.entry);
   return {};
 }
 

@@ -13,7 +13,7 @@ namespace {
 /// Returns nothing unless a policy gives the queue another TTL than its declaration.
 std::optional<uint64_t> ttl_by_policy(const Registry& registry, const QueueIdentity& identity,
                                       const QueueEntry& entry) {
-  if (!identity.durable || !entry.definition.find("message-ttl")) return std::nullopt;
+  if (!identity.durable || !entry.definition().find("message-ttl")) return std::nullopt;
   const auto ttl_ms = registry.effective(identity, entry).message_ttl_ms;
   return ttl_ms == entry.declared->message_ttl_ms ? std::nullopt : ttl_ms;
 }

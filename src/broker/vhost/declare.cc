@@ -19,7 +19,7 @@ bool is_compared(const QueueArgument& row, QueueType type, bool is_fed) {
   if (row.has(QueueArgument::kFeed)) return is_fed;
   const bool as_in_rabbitmq = type == QueueType::stream && row.is_argument_of(type) &&
                               (row.is_only_for_streams() || row.name == "x-queue-leader-locator");
-  return as_in_rabbitmq || has_effect_on_queue(row, type);
+  return as_in_rabbitmq || row.has_effect_on(type);
 }
 
 /// Says what to use instead of an argument that streams do not have, or returns "".
@@ -120,12 +120,6 @@ std::optional<ArgumentComplaint> conflict_with_retries(const QueueDeclare& decla
 
 }  // namespace
 
-bool has_effect_on_queue(const QueueArgument& row, QueueType type) {
-  // A stream's consumer holds nothing back, so it has a timeout only if it asks for one.
-  if (type == QueueType::stream && row.name == "x-consumer-timeout") return false;
-  return row.is_argument_of(type) && !row.has(QueueArgument::kNoEffect);
-}
-
 QueueType queue_type_of(const FieldTable& arguments) {
   const FieldValue* name = arguments.find("x-queue-type");
   if (!name || !name->text()) return QueueType::classic;
@@ -157,7 +151,7 @@ Result<CheckedQueue, PeerError> check_queue(const std::string& vhost, const Queu
       out.identity.initial_offset = static_cast<uint64_t>(*offset->integer());
   }
   for (const QueueArgument& row : queue_arguments()) {
-    if (!has_effect_on_queue(row, out.identity.type) || row.has(QueueArgument::kSetting)) continue;
+    if (!row.has_effect_on(out.identity.type) || row.has(QueueArgument::kSetting)) continue;
     const FieldValue* value = declare.arguments.find(row.name);
     if (!value) continue;
     if (auto complaint = argument_complaint(row, *value, declare))
@@ -188,7 +182,7 @@ std::optional<std::string> foreign_complaint(std::string_view argument, const Fi
            (type == QueueType::stream ? instead_on_stream(*row) : "");
   }
   const ArgumentValues& values = row->values;
-  if (has_effect_on_queue(*row, type) || values.include(value)) return std::nullopt;
+  if (row->has_effect_on(type) || values.include(value)) return std::nullopt;
   const bool two_numbers = values.max - 1 == values.min;
   return ": " +
          (two_numbers

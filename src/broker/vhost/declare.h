@@ -20,8 +20,6 @@ QueueType queue_type_of(const FieldTable& arguments);
 /// Returns what the arguments of a queue with x-stream-source say about its start and its filter.
 Result<ReaderOptions, ArgumentComplaint> feed_options_of(const FieldTable& arguments);
 
-bool has_effect_on_queue(const QueueArgument& row, QueueType type);
-
 /// Says where the retries may come from that some flow arguments need.
 enum class RetriesFrom : uint8_t { arguments, anywhere };
 

@@ -107,13 +107,13 @@ std::optional<std::string> hint_for(std::string_view argument) {
 
 }  // namespace
 
-std::vector<std::string> argument_hints(const FieldTable& arguments) {
+std::vector<std::string> argument_hints(const FieldTable& arguments, bool gets_delays) {
   constexpr size_t kHintsMax = 5;
   std::vector<std::string> hints;
-  if (has_retry_type_alone(arguments)) {
+  if (!gets_delays && has_retry_type_alone(arguments)) {
     hints.emplace_back(
         "argument 'x-delayed-retry-type' turns no retries on; add x-delayed-retry-min, unless a "
-        "retry rule or an override gives the delays");
+        "policy, a retry rule or an override gives the delays");
   }
   for (const auto& [argument, value] : arguments.entries) {
     if (const auto hint = hint_for(argument))

@@ -24,8 +24,9 @@ std::optional<std::string> retry_misspelling(std::string_view argument);
 Result<void, PeerError> check_spelling(const std::string& vhost, const QueueDeclare& declare,
                                        const FieldTable& stored);
 
-/// Returns a sentence for each of the first few arguments that only look like known ones.
-std::vector<std::string> argument_hints(const FieldTable& arguments);
+/// Returns a sentence for each of the first few arguments that only look like known ones,
+/// and for a retry type alone, unless the queue `gets_delays` from another source.
+std::vector<std::string> argument_hints(const FieldTable& arguments, bool gets_delays = false);
 /// Logs those hints, but only a few in each period. Any thread may call it.
 void log_argument_hints(const std::string& vhost, const std::string& queue,
                         const FieldTable& arguments);

@@ -4,7 +4,7 @@
 #include "broker/moves/desk.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/protected_queue.h"
-#include "broker/policy/queue_retry.h"
+#include "broker/policy/rule_choice.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/vhost/declare.h"
 #include "broker/vhost/exclusive_queues.h"
@@ -65,10 +65,10 @@ Result<void, PeerError> check_needed_retries(const Vhost& vhost, const QueueDecl
   if (queue.flow.empty()) return {};
   const auto alone = check_queue(vhost.name, declare);
   if (alone) return {};
-  QueueEntry trial;
-  trial.arguments = declare.arguments;
-  Registry::refresh_retry_rule(vhost, queue.identity, trial);
-  if (has_retries(queue.identity, trial, {})) return {};
+  QueueInputs trial;
+  trial.set_arguments(declare.arguments, queue);
+  trial.rules = SharedValue(choose_rules(vhost, queue.identity, trial));
+  if (has_retries(queue.identity, trial)) return {};
   return alone.error();
 }
 
@@ -171,7 +171,7 @@ std::shared_ptr<QueueHandle> VhostFace::find_queue(std::string_view queue) {
 bool VhostFace::keeps_own_retry_loop(std::string_view queue) {
   const std::shared_lock lock(core_.registry.mutex);
   const auto entry = vhost_->find_queue(queue);
-  return entry && tarry::keeps_own_retry_loop(*vhost_, *entry);
+  return entry && tarry::keeps_own_retry_loop(*vhost_, *entry, *entry);
 }
 
 // -- Declaring
@@ -390,18 +390,15 @@ void VhostFace::create_queue(const Actor& actor, QueueDeclare declare,
   if (!definitions_may_grow()) return refuse(no_memory_for(queue_named(declare.name, name())));
   auto entry = std::make_shared<QueueEntry>();
   entry->durable = declare.durable;
-  entry->arguments = std::move(declare.arguments);
-  entry->declared = SharedValue(checked->settings);
-  if (!checked->flow.empty()) entry->changed_flow().declared = std::move(checked->flow);
+  entry->set_arguments(std::move(declare.arguments), *checked);
   if (declare.exclusive) entry->exclusive_owner = actor.connection;
-  Registry::refresh_policy(*vhost_, checked->identity, *entry);
-  Registry::refresh_retry_rule(*vhost_, checked->identity, *entry);
+  Registry::refresh_rules(*vhost_, checked->identity, *entry);
   core_.trashes->pass_failed_jobs(checked->identity, *id);
   entry->handle = core_.create_queue(*id, checked->identity,
                                      core_.registry.effective(checked->identity, *entry));
   vhost_->add_queue(entry);
   core_.trashes->adopt(entry->handle);
-  log_if_rule_skips(*entry);
+  log_if_rule_skips(entry->identity(), *entry);
   core_.queues_created.fetch_add(1, std::memory_order_relaxed);
   finish_creation(lock, actor, entry, answer);
 }

@@ -76,7 +76,8 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
   const FlowSettings defaults;
   Json out{{"declared", to_json(info.declared)},
            {"override", to_json(info.changes)},
-           {"rule", info.rule.empty() ? Json() : to_json(info.rule_values)},
+           {"rule", nullptr},
+           {"policy", nullptr},
            {"effective",
             {{"group_order", "none"},
              {"breaker_probe_max", defaults.breaker_probe_max_ms},
@@ -99,16 +100,18 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"rate_reached", info.look.rate_reached},
            {"breaker", breaker_json(info.look.breaker, day)},
            {"held", held_json(info, day)}};
-  if (!info.rule.empty()) out["rule"]["name"] = info.rule;
+  if (!info.rule.empty()) {
+    Json& rule = out[info.is_policy ? "policy" : "rule"] = to_json(info.rule_values);
+    rule["name"] = info.rule;
+  }
   out["protection"] = text_or_null(info.protection);
   out["effective"].update(to_json(info.effective));
   for (const SettingKey& key : kFlowRows) {
     // As for retries, these two have every key, and a setting without a value has no source.
     out["declared"].emplace(key.name, nullptr);
     if (out["effective"][key.name].is_null()) continue;
-    const char* below = info.declared.find(key.name) ? "declared" : "rule";
-    const char* source = info.changes.find(key.name) ? "override" : below;
-    out["sources"][key.name] = info.effective.find(key.name) ? source : "default";
+    const QueueSetting* setting = find_in_effect(info.settings, key.name);
+    out["sources"][key.name] = setting ? setting->source_word() : "default";
   }
   for (const auto& [key, reason] : info.skipped)
     out["skipped"].push_back({{"setting", key->name}, {"reason", key->name + (" " + reason)}});

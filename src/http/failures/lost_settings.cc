@@ -1,6 +1,7 @@
 #include "http/failures/lost_settings.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
@@ -11,6 +12,26 @@ Json losses_json(const SettingLosses& losses) {
     out.push_back(
         {{"settings", settings}, {"queues", queues.count}, {"queue_names", queues.names}});
   return out;
+}
+
+Json setting_json(const QueueSetting& setting) {
+  return {{"value", to_json(setting.value)},
+          {"source", setting.source_word()},
+          {"source_name", text_or_null(setting.source_name)}};
+}
+
+void put_preview(Json& out, const SettingsPreview& preview) {
+  out["dry_run"] = true;
+  out["losses"] = losses_json(preview.losses);
+  out["changes"] = Json::array();
+  for (const auto& [key, change] : preview.changes) {
+    out["changes"].push_back({{"setting", (change.before ? change.before : change.after)->name},
+                              {"before", change.before ? setting_json(*change.before) : Json()},
+                              {"after", change.after ? setting_json(*change.after) : Json()},
+                              {"queues", change.queues.count},
+                              {"queue_names", change.queues.names}});
+  }
+  if (preview.is_cut) out["changes_truncated"] = true;
 }
 
 Response with_losses(Response response, const SettingLosses& losses) {

@@ -24,7 +24,7 @@ Json retry_json(const RetryInfo& info) {
   // A declaration with retries shows the default jitter, unless a rule replaces it.
   if (declared.has_first_delay() && !declared.jitter_percent && !info.rule_settings.jitter_percent)
     declared.jitter_percent = 0;
-  const RetryOverride effective = info.effective_values();
+  const RetryOverride& effective = info.values;
   Json out{{"enabled", info.enabled},
            {"unavailable", text_or_null(info.obstacle)},
            {"declared", settings_json(declared)},
@@ -35,20 +35,20 @@ Json retry_json(const RetryInfo& info) {
            {"warnings", info.warnings},
            {"dead_letter_exchange", or_null(info.dead_letter_exchange)},
            {"dead_letter_problem", text_or_null(info.dead_letter_obstacle)}};
+  out["policy"] = nullptr;
   if (!info.rule.empty()) {
-    out["rule"] = to_json(info.rule_settings);
-    out["rule"]["name"] = info.rule;
+    Json& rule = out[info.is_policy ? "policy" : "rule"] = to_json(info.rule_settings);
+    rule["name"] = info.rule;
   }
-  for (const auto& entry : retry_values_of(effective).entries)
-    out["sources"][entry.first] = info.source_of(entry.first);
-  if (effective.type) {
-    out["sources"]["type"] = effective.type == info.changes.type    ? "override"
-                             : effective.type == info.declared.type ? "declared"
-                                                                    : "rule";
-  }
+  const auto put_source = [&](const std::string& name) {
+    const QueueSetting* setting = find_in_effect(info.settings, name);
+    const std::string_view word = setting ? setting->source_word() : "default";
+    out["sources"][name] = word == "operator_policy" ? "policy" : word;
+  };
+  for (const auto& entry : retry_values_of(effective).entries) put_source(entry.first);
   if (!info.dead_letter_queue.empty()) {
     out["effective"][kDeadLetterQueueKey] = info.dead_letter_queue;
-    out["sources"][kDeadLetterQueueKey] = info.dead_letter_source;
+    put_source(kDeadLetterQueueKey);
   }
   out["dead_letter_rule"] = text_or_null(info.dead_letter_rule);
   out["protection"] = text_or_null(info.protection);
@@ -67,6 +67,28 @@ Response get_retry(Context& context, const Request& request) {
   const auto info = context.broker.retries->settings(request.capture(0), request.capture(1));
   if (!info) return error_response(info.error());
   return Response::json(retry_json(*info));
+}
+
+/// A value that another source has beaten is left out if it is the same.
+Response get_settings(Context& context, const Request& request) {
+  const auto info = context.broker.retries->settings(request.capture(0), request.capture(1));
+  if (!info) return error_response(info.error());
+  Json settings = Json::object(), unused = Json::array();
+  for (const QueueSetting& one : info->settings) {
+    Json value = setting_json(one);
+    const QueueSetting* winner = find_in_effect(info->settings, one.name);
+    if (winner == &one) {
+      settings[std::string(one.name)] = std::move(value);
+    } else if (!one.skipped.empty() || !winner || !winner->value.equivalent(one.value)) {
+      value["setting"] = one.name;
+      value["reason"] = one.skipped.empty() ? "gives way to another source" : one.skipped;
+      unused.push_back(std::move(value));
+    }
+  }
+  return Response::json({{"retries", info->enabled},
+                         {"settings", std::move(settings)},
+                         {"unused", std::move(unused)},
+                         {"warnings", info->warnings}});
 }
 
 void change_retry(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -128,6 +150,8 @@ void add_retry_routes(Router& router, Context& context) {
   const char* path = "/api/queues/{vhost}/{queue}/retry";
   const Audit audit{"queue", "change", "the retry override", path, "/override"};
   add(kGet, path, in_vhost(get_retry), "Shows the retry settings, their sources and the schedule");
+  add(kGet, "/api/queues/{vhost}/{queue}/settings", in_vhost(get_settings),
+      "Shows every setting of a queue with its source, and the values that have no effect");
   add(kPut, path, change_retry, "Sets or replaces the retry override, which can turn retries on")
       .strict_body(fields_of(kRetryRows))
       .audit(audit);

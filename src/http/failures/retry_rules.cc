@@ -48,7 +48,7 @@ Json rule_json(const RetryRuleState& state) {
 
 Json preview_json(const RetryRulePreview& preview) {
   Json out = rule_json(preview.state);
-  out["dry_run"] = true;
+  put_preview(out, preview.settings);
   out["queue_names"] = preview.queues;
   out["queue_names_without_dead_letter_exchange"] = preview.without_dead_letter_exchange;
   out["queue_names_no_longer_covered"] = preview.no_longer_covered;
@@ -134,15 +134,13 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
   login.unrestricted = request->caller.administrator();  // as for a policy
-  const SettingLosses losses = context.broker.retry_rules->losses_by_put(rule);
   if (dry_run) {
     request->audit.is_dry_run = true;
     const auto preview = context.broker.retry_rules->preview(login, rule);
     if (!preview) return responder.send(error_response(preview.error()));
-    Json out = preview_json(*preview);
-    out["losses"] = losses_json(losses);
-    return responder.send(Response::json(out));
+    return responder.send(Response::json(preview_json(*preview)));
   }
+  const SettingLosses losses = context.broker.retry_rules->losses_by_put(rule);
   context.broker.retry_rules->put(
       login, rule, [&context, rule, losses, responder](Result<bool, PeerError> set) {
         if (!set) return responder.send(error_response(set.error()));
@@ -160,16 +158,19 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
     return responder.send(
         Response::bad_request("a DELETE of a retry rule takes no parameters but dry_run=true"));
   RetryRuleOperations& rules = *context.broker.retry_rules;
-  const SettingLosses losses = rules.losses_by_removal(vhost, name);
+  const SettingsPreview preview = rules.preview_removal(vhost, name);
   if (dry_run) {
     request->audit.is_dry_run = true;
     if (!rules.find(vhost, name)) return responder.send(Response::not_found());
-    return responder.send(Response::json({{"dry_run", true}, {"losses", losses_json(losses)}}));
+    Json out;
+    put_preview(out, preview);
+    return responder.send(Response::json(out));
   }
-  rules.remove(vhost, name, [responder, losses](const Result<void, PeerError>& removed) {
-    responder.send(removed ? with_losses(Response::no_content(), losses)
-                           : error_response(removed.error()));
-  });
+  rules.remove(vhost, name,
+               [responder, losses = preview.losses](const Result<void, PeerError>& removed) {
+                 responder.send(removed ? with_losses(Response::no_content(), losses)
+                                        : error_response(removed.error()));
+               });
 }
 
 }  // namespace

@@ -25,7 +25,7 @@ Json properties_json(std::string_view header) {
   put("cluster_id", view->cluster_id);
   if (view->timestamp) out["timestamp"] = *view->timestamp;
   if (view->flags & property_flag::delivery_mode) out["delivery_mode"] = view->delivery_mode;
-  if (view->flags & property_flag::priority) out["priority"] = view->priority;
+  if (view->priority) out["priority"] = *view->priority;
   if (view->flags & property_flag::headers) {
     if (const auto table = FieldTable::decode(view->headers)) out["headers"] = to_json(*table);
   }

@@ -188,59 +188,23 @@ Sentences failures_so_far(const NamedQueues& seen, const NamedQueues& unseen) {
 
 // -- The request
 
-/// The delays outlast a weekend, even if the jitter shortens each of them.
-constexpr const char* kDefaults = R"({
-  "delays": "1s,5s,15s,1m,5m,15m,30m,1h,2h,4h,6h,6h,12h,12h,12h,12h,12h,12h", "jitter": 20,
-  "dead_letter_queue": "failed-messages", "breaker_failures": 5, "breaker_hold_max": "7d",
-  "isolate_suspects": true})";
-
-FieldTable values_in(const Json& object, BodyReader& reader) {
-  RetryRuleInfo rule;
-  if (auto read = read_rule_settings(object, rule); !read) reader.fail(read.error());
-  return values_of(rule);
-}
-
-const Framework* read_framework(BodyReader& reader) {
-  const std::string given = reader.text("framework");
-  if (given.empty()) return nullptr;
-  std::string word = in_lower_case(given), known;
-  std::erase_if(word, [](char c) { return c < 'a' || c > 'z'; });
-  for (const Framework& one : kFrameworks) {
-    if (one.name == word || std::ranges::count(items_of(one.spellings, " "), word) > 0) return &one;
-    add_listed(known, one.name);
-  }
-  reader.fail("framework: got '" + given + "', expected one of " + known);
-  return nullptr;
-}
-
-ProtectRequest read_request(const std::string& vhost, BodyReader& reader,
-                            const Framework* framework) {
+ProtectRequest read_request(const std::string& vhost, BodyReader& reader) {
   ProtectRequest out{vhost, reader.text("name"), reader.required_text("pattern")};
-  out.defaults = values_in(Json::parse(kDefaults), reader);
-  if (framework) out.suggested = values_in(Json::parse(framework->values), reader);
-  out.given = values_in(reader.body(), reader);
+  const auto check = [&reader](const Result<void, std::string>& read) {
+    if (!read) reader.fail(read.error());
+  };
+  if (const std::string name = reader.text("framework"); !name.empty())
+    check(out.options.set_framework(name));
+  RetryRuleInfo given;
+  check(read_rule_settings(reader.body(), given));
+  out.options.given = values_of(given);
   if (reader.has("priority")) out.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   out.apply_to = reader.optional_text("apply-to");
   if (reader.has("except")) out.except = reader.words("except");
   if (!reader.has("off")) return out;
-  for (std::string key : reader.words("off")) {
-    std::ranges::replace(key, '-', '_');
-    for (const auto& [part, setting] : {std::pair{"breaker", "breaker_failures"},
-                                        {"suspects", "isolate_suspects"},
-                                        {"deadline", "job_deadline"},
-                                        {"rate_limit", "rate"},
-                                        {"groups", "group_by"}}) {
-      if (key != part) continue;
-      if (key == "groups" && !reader.has("breaker_by")) out.off.emplace_back("breaker_by");
-      key = setting;
-    }
-    if (key != "except" && !find_setting(kRetryRows, key) && !find_setting(kFlowRows, key)) {
-      reader.fail(
-          "off: got '" + key +
-          "', expected breaker, suspects, deadline, groups, except or a setting such as jitter");
-    }
-    if (reader.has(key.c_str())) reader.fail(key + " is both set and turned off");
-    out.off.push_back(std::move(key));
+  for (const std::string& word : reader.words("off")) {
+    check(out.options.turn_off(word));
+    if (word == "except" && reader.has("except")) reader.fail("except is both set and turned off");
   }
   return out;
 }
@@ -306,7 +270,10 @@ Json check_failures(Context& context, Protection& plan) {
   return {{"failures_seen", seen.count > 0}, {"failures", failures_so_far(seen, unseen)}};
 }
 
-Json report(const ProtectRequest& asked, const Protection& plan, const Framework* framework) {
+Json report(const ProtectRequest& asked, const Protection& plan) {
+  const Framework* framework =
+      std::ranges::find(kFrameworks, asked.options.framework, &Framework::name);
+  if (framework == std::end(kFrameworks)) framework = nullptr;
   const Json rule = rule_fields(plan.rule);
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
@@ -323,10 +290,10 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
     warnings.push_back(some_names(queues) + ": It loses " + settings + ".");
   for (const auto& [sentence, queues] : plan.warnings)
     warnings.push_back(some_names(queues) + ": " + sentence);
-  for (const auto& [key, value] : asked.suggested.entries) {
+  for (const auto& [key, value] : asked.options.suggested.entries) {
     const FieldValue* kept = plan.rule.flow.find(key);
     if (kept && !(kept->to_text() + ",").starts_with(value.to_text() + ",") &&
-        !asked.given.find(key))
+        !asked.options.given.find(key))
       warnings.push_back("The rule keeps " + key + " " + kept->to_text() +
                          ", although the framework's value is " + value.to_text() + ".");
   }
@@ -335,14 +302,13 @@ Json report(const ProtectRequest& asked, const Protection& plan, const Framework
   out["configuration"] = Json::array();
   if (!lines.empty()) out["configuration"] = split(without_white_space(lines), "\n");
   out["configuration_note"] = with_limit(framework ? framework->note : "", plan.rule);
-  for (const Framework& one : kFrameworks) out["frameworks"].push_back(one.name);
+  out["frameworks"] = framework_names();
   return out;
 }
 
 void serve(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  const Framework* framework = read_framework(reader);
-  const ProtectRequest asked = read_request(request->capture(0), reader, framework);
+  const ProtectRequest asked = read_request(request->capture(0), reader);
   const bool dry_run = asks_for_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
@@ -352,7 +318,7 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     if (!plan) return responder.send(error_response(plan.error()));
     check_consumers(context, consumers, *plan);
     const Json failures = check_failures(context, *plan);
-    Json out = report(asked, *plan, framework);
+    Json out = report(asked, *plan);
     out.update(failures);
     out["dry_run"] = dry_run;
     const Json before = plan->before ? rule_fields(*plan->before) : Json(),

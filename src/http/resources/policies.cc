@@ -1,10 +1,14 @@
 // Policies and operator policies.
 #include "tarrymq/broker/management/policies.h"
+
 #include "http/api/common.h"
 #include "http/failures/lost_settings.h"
+#include "http/json/filter_json.h"
+#include "http/json/retry_json.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -49,6 +53,38 @@ void log_keys_without_effect(const PolicyInfo& policy) {
   }
 }
 
+/// Other parameters are ignored, as in RabbitMQ.
+bool is_dry_run(Request& request, BodyReader& reader) {
+  const auto is_dry = [](const auto& parameter) { return parameter.first.starts_with("dry"); };
+  request.audit.is_dry_run =
+      (reader.has("dry_run") || std::ranges::any_of(request.query, is_dry)) &&
+      asks_for_dry_run(request, reader);
+  return request.audit.is_dry_run;
+}
+
+Response dry_run_of(const SettingsPreview& preview) {
+  Json out{{"skipped", Json::array()}};
+  put_preview(out, preview);
+  for (const auto& [reason, queues] : preview.skipped)
+    out["skipped"].push_back(
+        {{"reason", reason}, {"queues", queues.count}, {"queue_names", queues.names}});
+  return Response::json(out);
+}
+
+/// Tools such as Terraform show no header, so the log says it too.
+Response with_consequences(Response response, const Request& request,
+                           const SettingsPreview& preview) {
+  const auto warn = [&](const std::string& what, const NamedQueues& queues) {
+    log_for("http")->warn("policy '{}' in vhost '{}', for {} such as '{}': {}", request.capture(1),
+                          request.capture(0), counted(queues.count, "queue", "queues"),
+                          *queues.names.begin(), what);
+  };
+  for (const auto& [settings, queues] : preview.losses)
+    warn("the change takes " + settings, queues);
+  for (const auto& [reason, queues] : preview.skipped) warn(reason, queues);
+  return with_losses(std::move(response), preview.losses);
+}
+
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                 bool is_operator) {
   BodyReader reader(*request);
@@ -60,23 +96,23 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
   policy.definition = reader.table("definition");
   policy.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   policy.apply_to = reader.text("apply-to", is_operator ? "queues" : "all");
+  const bool dry_run = is_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, policy.vhost))
     return responder.send(std::move(*refusal));
   if (auto refusal = may_not_write(context, *request, policy))
     return responder.send(std::move(*refusal));
-  const bool moves_letters = !is_operator && policy.definition.find("dead-letter-exchange");
+  Login login = login_of(*request);
+  login.unrestricted = request->caller.administrator();
+  const auto preview = context.broker.policies->preview(login, policy, is_operator, dry_run);
+  if (!preview) return responder.send(error_response(preview.error()));
+  if (dry_run) return responder.send(dry_run_of(*preview));
   context.broker.policies->put(
-      policy, is_operator,
-      [&context, policy, moves_letters, responder](Result<bool, PeerError> set) {
-        if (set) log_keys_without_effect(policy);
-        if (!set || !moves_letters) return created_or_updated(responder)(std::move(set));
-        responder.send_later([&context, policy, is_new = *set] {
-          return with_losses(
-              is_new ? Response::created() : Response::no_content(),
-              context.broker.retry_rules->losses_to_policy(policy.vhost, policy.name));
-        });
-      });
+      policy, is_operator, answer_by(responder, [=, changed = *preview](bool is_new) {
+        log_keys_without_effect(policy);
+        return with_consequences(is_new ? Response::created() : Response::no_content(), *request,
+                                 changed);
+      }));
 }
 
 Response get_policy(Context& context, const Request& request, bool is_operator) {
@@ -87,8 +123,21 @@ Response get_policy(Context& context, const Request& request, bool is_operator) 
 
 void delete_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                    bool is_operator) {
-  context.broker.policies->remove(request->capture(0), request->capture(1), is_operator,
-                                  no_content(responder));
+  const std::string &vhost = request->capture(0), &name = request->capture(1);
+  const auto dry = std::ranges::find_if(
+      request->query, [](const auto& parameter) { return parameter.first.starts_with("dry"); });
+  const bool dry_run = request->audit.is_dry_run = dry != request->query.end();
+  if (dry_run && (dry->first != "dry_run" || dry->second != "true"))
+    return responder.send(Response::bad_request("a dry run takes the parameter dry_run=true"));
+  PolicyOperations& policies = *context.broker.policies;
+  if (dry_run && !policies.find(vhost, name, is_operator))
+    return responder.send(Response::not_found());
+  const SettingsPreview preview = policies.preview_removal(vhost, name, is_operator, dry_run);
+  if (dry_run) return responder.send(dry_run_of(preview));
+  policies.remove(vhost, name, is_operator, [=](const Result<void, PeerError>& removed) {
+    responder.send(removed ? with_consequences(Response::no_content(), *request, preview)
+                           : error_response(removed.error()));
+  });
 }
 
 void add_policy_kind(const Routes& add, const std::string& all, const Audit& audit) {
@@ -99,14 +148,22 @@ void add_policy_kind(const Routes& add, const std::string& all, const Audit& aud
       .also(all + "/{vhost}");
   add(kGet, one, in_vhost(bound(get_policy, is_operator)),
       "Shows a policy; keys_without_effect lists the keys that this broker ignores");
-  add(kPut, one, bound(put_policy, is_operator), "Creates or updates a policy", "201 204")
+  add(kPut, one, bound(put_policy, is_operator),
+      "Creates or updates a policy; a dry run says what queues would get", "200 201 204")
       .on(Work::survey)
+      .query({kDryRun})
+      .produces("application/json")
       .body({{"pattern", Field::text, kRequired},
              {"definition", Field::object, kRequired},
              {"priority", Field::integer},
              "apply-to"})
       .audit(audit);
-  add(kDelete, one, in_vhost(bound(delete_policy, is_operator)), "Deletes a policy").audit(audit);
+  add(kDelete, one, in_vhost(bound(delete_policy, is_operator)),
+      "Deletes a policy; a dry run says what queues would get", "200 204")
+      .on(Work::survey)
+      .query({kDryRun})
+      .produces("application/json")
+      .audit(audit);
 }
 
 }  // namespace

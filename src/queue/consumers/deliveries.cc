@@ -361,7 +361,6 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
   });
   if (count == 0) return 0;
   count_delivered(consumer, in_a_row, bytes, 0);
-  lane->urgent_turns = 0;
   const auto taken = std::span(consumer.batch).last(count);
   const bool all_passed = log.cursor_has_passed(position_of(last_key));
   for (const Delivery& one : taken) {
@@ -425,6 +424,7 @@ void Deliveries::kill_expired(Lane& lane, Head& head) {
                           queue_.now_ms(), has_due_times(queue_));
   }
   queue_.counts.add(Figure::redelivered, redelivered);
+  if (redelivered > 0) settlement_.note_redelivered(std::span(consumer.batch).last(count));
 }
 
 /// The result is valid until the batches of this pass have been sent.

@@ -31,6 +31,16 @@ void count_word(QueueCounters& counts, const OwnWord& word) {
   counts.add(Figure::snoozed, word.free);
 }
 
+/// Splits `count` messages off the run.
+SettleRun take_front(SettleRun& rest, uint32_t count) {
+  SettleRun part = rest;
+  part.run.count = count;
+  part.body_bytes = rest.body_bytes / rest.run.count * count;
+  rest.run = {nth_of(rest.run, count), rest.run.count - count};
+  rest.body_bytes -= part.body_bytes;
+  return part;
+}
+
 constexpr uint64_t kPacedPerCheck = 100;
 constexpr uint64_t kPacedLogMs = 10'000;
 
@@ -92,6 +102,13 @@ void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   }
   if (unacked_ == 0) uncounted_out_ = false;
   queue_.schedule();
+}
+
+void Settlement::add_counts(std::span<Delivery> deliveries) const {
+  for (Delivery& one : deliveries) {
+    one.show_acquired = true;
+    one.spared = lanes_.at(one.lane).spared(one.position, one.counter);
+  }
 }
 
 void Settlement::take_back(ConsumerId consumer, std::span<const Delivery> deliveries) {
@@ -181,6 +198,17 @@ bool Settlement::is_look(Outcome outcome, const SettleRun& settled) {
                         outcome < Outcome::drop && consumers_.find(settled.consumer) != nullptr);
 }
 
+inline DeliveryEnd Settlement::end_of(Outcome outcome, const SettleRun& settled,
+                                      const Position& position) const {
+  DeliveryEnd end{outcome, settled.counter};
+  if (queue_.identity.type != QueueType::quorum) return end;
+  end.is_spared =
+      queue_.tells_failures() && (outcome == Outcome::nack_requeue ||
+                                  outcome == Outcome::recovered || outcome == Outcome::timed_out);
+  end.spared = lanes_.at(settled.lane).spared(position, settled.counter);
+  return end;
+}
+
 /// Splits the run where the fate of its messages changes.
 void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome >= Outcome::cut_off;
@@ -189,26 +217,20 @@ void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
                          outcome == Outcome::recovered) &&
                         has_cancelled(settled));
   const bool lost = orderly || outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
-  const Ending ending{
-      .success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
-      .comes_back = outcome > Outcome::auto_ack && outcome != Outcome::drop && !undone,
-      .failure = retries_.delays(outcome),
-      .lost = lost,
-      .by_consumer = !lost && !undone,
-      .orderly = orderly,
-      .at_limit = is_at_limit(queue_.settings(), settled.counter)};
+  Ending ending{.success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
+                .comes_back = outcome > Outcome::auto_ack && outcome != Outcome::drop && !undone,
+                .failure = retries_.delays(outcome),
+                .lost = lost,
+                .by_consumer = !lost && !undone,
+                .orderly = orderly};
   SettleRun rest = settled;
   Return how;
   for (uint32_t i = 0, same = 0; i < settled.run.count; ++i, ++same) {
     const Position position = nth_of(settled.run, i);
+    ending.at_limit = is_at_limit(queue_.settings(), end_of(outcome, settled, position));
     const Return before = std::exchange(how, weigh(settled, position, ending));
     if (same == 0 || how == before) continue;
-    SettleRun part = rest;
-    part.run.count = std::exchange(same, 0);
-    part.body_bytes = rest.body_bytes / rest.run.count * part.run.count;
-    rest.run = {position, rest.run.count - part.run.count};
-    rest.body_bytes -= part.body_bytes;
-    settle_run(outcome, part, before);
+    settle_run(outcome, take_front(rest, std::exchange(same, 0)), before);
   }
   settle_run(outcome, rest, how);
 }
@@ -256,9 +278,20 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
     count_return(outcome, settled);
   }
   const bool cut_off = outcome == Outcome::cut_off;
-  carry_out(lane, settled,
-            {outcome, settled.counter, false, how.withdrawn, how.free || cut_off,
-             how.delayed && !cut_off});
+  DeliveryEnd end = end_of(outcome, settled, settled.run.first);
+  end.withdrawn = how.withdrawn;
+  end.free = how.free || cut_off;
+  end.delayed = how.delayed && !cut_off;
+  SettleRun rest = settled;
+  // Neighbours with one counter may differ in their failures.
+  const bool may_differ = queue_.identity.type == QueueType::quorum && settled.counter > 0;
+  for (uint32_t i = 1, same = 1; may_differ && i < settled.run.count; ++i, ++same) {
+    const uint32_t spared = lane.spared(nth_of(settled.run, i), settled.counter);
+    if (spared == end.spared) continue;
+    carry_out(lane, take_front(rest, std::exchange(same, 0)), end);
+    end.spared = spared;
+  }
+  carry_out(lane, rest, end);
 }
 
 void Settlement::settle(OwnWord word) {
@@ -269,23 +302,35 @@ void Settlement::settle(OwnWord word) {
   const QueueSettings& settings = queue_.settings();
   const Outcome outcome = word.overdue ? Outcome::timed_out : Outcome::reject_requeue;
   const bool counts = !word.permanent && !word.free;
+  // A missed deadline is a failure, unlike a consumer timeout.
+  DeliveryEnd end = end_of(Outcome::reject_requeue, settled, settled.run.first);
   const Return how = weigh(settled, settled.run.first,
                            {.comes_back = counts,
                             .failure = counts && settings.retry_enabled,
                             .by_consumer = !word.overdue,
-                            .at_limit = is_at_limit(settings, settled.counter)},
+                            .at_limit = is_at_limit(settings, end)},
                            word.error);
   if (!how.withdrawn) {
     if (!word.free) note_attempts(attempt_kind_of(word), settled, word.error);
     if (word.free && !word.overdue) note_attempts(AttemptKind::snooze, settled);
     count_word(queue_.counts, word);
   }
+  end.outcome = word.permanent ? Outcome::drop : outcome;
+  end.by_word = true;
+  end.withdrawn = how.withdrawn;
+  end.free = how.free || word.free;
   // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply. A delay that
   // the session has accepted holds even if retries have been turned off since.
-  carry_out(count_settled(settled, outcome), settled,
-            {word.permanent ? Outcome::drop : outcome, settled.counter, true, how.withdrawn,
-             how.free || word.free, settings.retry_enabled || word.delay_ms},
-            &word);
+  end.delayed = settings.retry_enabled || word.delay_ms;
+  carry_out(count_settled(settled, outcome), settled, end, &word);
+}
+
+/// This comes before the counter is raised, so that no crash can lower what a client has seen.
+inline void Settlement::store_failures(Lane& lane, const Run& run, const DeliveryEnd& end) const {
+  if (queue_.identity.type != QueueType::quorum || end.free) return;
+  const uint32_t earlier = end.earlier_failures();
+  FailureLog(*lane.log).set_failures(run, end.is_spared ? earlier : raised(earlier),
+                                     raised(end.counter));
 }
 
 void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end, OwnWord* word) {
@@ -300,6 +345,7 @@ void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end
       break;
     case Fate::requeue:
       if (word) lane.log->note_error(settled.run.first, word->error);
+      store_failures(lane, settled.run, end);
       requeue(lane, settled, end.free);
       if (word) answers_.confirm_settlement(*word);
       break;
@@ -311,6 +357,7 @@ void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end
     case Fate::wait:
     case Fate::halt:
     case Fate::read:
+      store_failures(lane, settled.run, end);
       retries_.reject(lane, settled, end, word);
   }
   lane.end_delivery(settled);

@@ -55,7 +55,12 @@ class Settlement {
     unacked_ += count;
     unacked_bytes_ += body_bytes;
   }
+  /// Completes redeliveries, whose counts a quorum queue shows in two headers (retry-spec 55).
+  void note_redelivered(std::span<Delivery> deliveries) const {
+    if (queue_.identity.type == QueueType::quorum) add_counts(deliveries);
+  }
   void note_got(Delivery& delivery, ConnectionId by) {
+    note_redelivered({&delivery, 1});
     looks::note_deliveries(queue_, {&delivery, 1});
     note_delivered(1, delivery.record.body.size());
     consumers_.other_workload({})->add(std::span(&delivery, 1), by, queue_.now_ms(), true);
@@ -82,6 +87,9 @@ class Settlement {
   void end() { unacked_ = unacked_bytes_ = 0; }
 
  private:
+  void add_counts(std::span<Delivery> deliveries) const;
+  DeliveryEnd end_of(Outcome outcome, const SettleRun& settled, const Position& position) const;
+  void store_failures(Lane& lane, const Run& run, const DeliveryEnd& end) const;
   Lane& count_settled(const SettleRun& settled, Outcome outcome);
   void count_work(const WorkDone& done, Outcome outcome);
   void note_attempts(Outcome outcome, const SettleRun& settled);

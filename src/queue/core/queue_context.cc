@@ -41,6 +41,8 @@ void QueueContext::set_settings(QueueSettings settings) {
   settings_ = std::move(settings);
   counts_deliveries_ =
       settings_.retry_enabled || identity.type == QueueType::quorum || settings_.delivery_limit;
+  tells_failures_ = identity.type == QueueType::quorum &&
+                    (!settings_.retry_enabled || settings_.retry.type != RetryType::rejections);
   stores_every_message_ =
       settings_.stores_every_message || tarry::stores_every_message(identity.type);
   set_storing_backlog(storing_backlog_);

@@ -91,6 +91,8 @@ class QueueContext {
   void set_settings(QueueSettings settings);
   /// Returns true if deliveries carry the delivery counter (retry-spec 14).
   bool counts_deliveries() const { return counts_deliveries_; }
+  /// Says whether some returns are no failures here (retry-spec 55).
+  bool tells_failures() const { return tells_failures_; }
   /// Returns the TTL of the messages that arrive now, or UINT64_MAX. No message has a shorter one.
   uint64_t ttl_ms() const { return ttls.ttl_ms; }
   /// Returns true if TTLs count from a message's due time (job-spec 8).
@@ -215,7 +217,7 @@ class QueueContext {
   uint64_t ending_since_ms_ = 0;
   LazyTimer disk_timer_;
   size_t callbacks_due_ = 0;
-  bool counts_deliveries_ = false, stores_every_message_ = false;
+  bool counts_deliveries_ = false, tells_failures_ = false, stores_every_message_ = false;
   bool ttl_starts_when_due_ = false, storing_backlog_ = false;
   bool scheduled_ = false;
   bool waits_for_barrier_ = false;

@@ -30,7 +30,7 @@ struct Rewritten {
   std::vector<std::string> routing_keys;  // the first is the message's; more are from CC and BCC
   std::vector<std::string> cycle_queues;  // entering one would close an automatic cycle
   uint8_t hops = 0;
-  uint8_t priority = 0;
+  std::optional<uint8_t> priority{};
   bool has_delivery_count = false;
 };
 

@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/ready/delivery_end.h"
 
 namespace tarry {
 
@@ -64,9 +65,10 @@ void DeadLetterStage::guess_death(DyingRun& dying, const Fetched& fetched) const
     dying.delivery_count = lanes_.at(dying.lane).last_shown(fetched.position, fetched.counter);
     return;
   }
-  const auto& limit = queue_.settings().delivery_limit;
-  if (limit && fetched.counter >= *limit) dying.reason = DeathReason::delivery_limit;
-  dying.delivery_count = queue_.counts_deliveries() ? fetched.counter : 0;
+  const DeliveryEnd end{.counter = fetched.counter,
+                        .spared = lanes_.at(dying.lane).spared(fetched.position, fetched.counter)};
+  if (is_at_limit(queue_.settings(), end)) dying.reason = DeathReason::delivery_limit;
+  dying.delivery_count = queue_.counts_deliveries() ? end.earlier_failures() : 0;
 }
 
 }  // namespace tarry

@@ -49,10 +49,8 @@ Fetch next_suspect(Lanes& lanes, uint64_t last_failed, Pick& pick) {
   };
   for (const Lane* lane : lanes.all()) {
     for (const Place place : {Place::due, Place::requeued, Place::paced}) {
-      for (const uint64_t order : {ReadyRun::kUrgent, ReadyRun::kByPosition}) {
-        offer(*lane, place, {order, 0});
-        offer(*lane, place, {order, position_key(last.second) + 1});
-      }
+      offer(*lane, place, {ReadyRun::kByPosition, 0});
+      offer(*lane, place, {ReadyRun::kByPosition, position_key(last.second) + 1});
     }
   }
   if (!best) return Fetch::none;

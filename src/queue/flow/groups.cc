@@ -287,7 +287,7 @@ uint16_t Groups::rank_of(const Lane& lane, const Position& position, const Membe
   if (member.paced) return kPacedRank;
   const bool urgent = queue_.identity.type == QueueType::quorum && lane.log->is_urgent(position) &&
                       queue_.settings().flow->group_order == GroupOrder::none;
-  return rank_for(urgent ? 1 : lane.number, returned, member.is_new);
+  return rank_for(urgent ? UINT8_MAX : lane.priority, returned, member.is_new);
 }
 
 void Groups::remove(Ref ref) {

@@ -95,7 +95,7 @@ bool KnownIds::add(const IdHash& id, const IdIndex::Entry& entry) {
 
 bool KnownIds::read() {
   if (complete_) return true;
-  unread_.resize(size_t{queue_.identity.max_priority} + 1);
+  unread_.resize(size_t{lanes_.last_number()} + 1);
   with_index([this](IdIndex&) {
     complete_ = std::ranges::all_of(lanes_.all(), [this](Lane* lane) { return read_lane(*lane); });
   });

@@ -6,6 +6,7 @@
 #include "queue/failures/attempt_history.h"
 #include "queue/jobs/message_match.h"
 #include "queue/jobs/waiting_listing.h"
+#include "queue/retries/verdict.h"
 
 namespace tarry {
 namespace {
@@ -243,8 +244,10 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   }
 
   bool is_last_attempt(const DueEntry& entry) const {
-    const auto& limit = queue_.settings().delivery_limit;
-    return !entry.planned && limit && entry.counter >= *limit;
+    const Lane* lane = parts_.lanes.find(entry.lane);
+    const uint32_t spared = lane ? lane->spared(entry.position, entry.counter) : 0;
+    return !entry.planned &&
+           is_at_limit(queue_.settings(), {.counter = entry.counter, .spared = spared});
   }
 
   // -- Reading the page

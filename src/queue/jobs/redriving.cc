@@ -415,7 +415,7 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
   const Position position = flight.taken.run.first;
   OutgoingLetter out;
   out.header = as_text(record.header);
-  uint8_t priority = 0;
+  std::optional<uint8_t> priority{};
   const RouteParts own_route = split_route(record.route);
   const auto earlier =
       queue_.is_trash() ? earlier_death(facts_.properties.headers, own_route, queue_.identity.name)

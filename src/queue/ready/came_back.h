@@ -43,7 +43,7 @@ inline constexpr Pasts kAnyPast{Past::none, Past::suspect}, kNew{Past::none, Pas
 
 /// Neighbouring ready messages of one kind, with all that is needed to put them back.
 struct ReadyRun {
-  static constexpr uint64_t kUrgent = 0, kByPosition = 1;
+  static constexpr uint64_t kByPosition = 1;
 
   Run run;
   uint32_t counter = 0;
@@ -51,7 +51,7 @@ struct ReadyRun {
   Past past = Past::none;
   bool packed = false;           // Then its size is a guess.
   uint64_t body_bytes = 0;       // the sum
-  uint64_t order = kByPosition;  // or kUrgent, or a due time. Its place is sorted by this first.
+  uint64_t order = kByPosition;  // or a due time. Its place is sorted by this first.
   Ticket ticket = 0;             // must pass before the raised counter is delivered; 0 if none
 
   uint64_t key() const { return position_key(run.first); }

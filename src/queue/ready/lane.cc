@@ -11,9 +11,7 @@ namespace tarry {
 /// them and is then requeued takes its old place among them (retry-spec 24).
 std::optional<ReadyRun> Lane::requeued_before_fresh(Pasts pasts, bool by_age) const {
   const auto first = came_back_.first(Place::requeued, pasts);
-  if (!first || first->order == ReadyRun::kUrgent || log->fresh_count() == 0 ||
-      log->cursor_has_passed(first->run.first))
-    return first;
+  if (!first || log->fresh_count() == 0 || log->cursor_has_passed(first->run.first)) return first;
   Fetched next;
   const Fetch fetch = log->peek(next);
   if (fetch != Fetch::ok) return fetch == Fetch::none ? first : std::nullopt;
@@ -37,15 +35,15 @@ Fetch Lane::head(Head& out, Pasts pasts) {
   return fresh_head(out);
 }
 
-/// As in RabbitMQ 4.0, two of three turns go to the first urgent message and the third to the
-/// oldest message, so that normal ones do not starve.
+/// Urgent messages go first.
 Fetch Lane::fresh_head(Head& out) {
-  constexpr uint8_t kUrgentTurnsMax = 2;
   Fetch fetch = log->peek(out.fetched);
-  out.urgent_turn = fetch == Fetch::ok && log->may_have_urgent() && urgent_turns < kUrgentTurnsMax;
-  out.at_cursor = !out.urgent_turn || log->is_urgent(out.fetched.position);
-  if (!out.at_cursor && (fetch = log->peek_urgent(out.fetched)) == Fetch::none)
-    return fresh_head(out);
+  out.at_cursor =
+      fetch != Fetch::ok || !log->may_have_urgent() || log->is_urgent(out.fetched.position);
+  if (!out.at_cursor && (fetch = log->peek_urgent(out.fetched)) == Fetch::none) {
+    queue_.schedule();  // Another lane may be next now.
+    return Fetch::pending;
+  }
   out.counter = out.fetched.counter;
   out.redelivered = out.fetched.redelivered;
   return fetch;
@@ -113,7 +111,6 @@ ReadyRun Lane::take(const Head& head) {
   } else {
     taken = take(head.fetched.position, head.fetched.record.body.size()).value_or(taken);
   }
-  if (taken.place == Place::fresh) urgent_turns = head.urgent_turn ? urgent_turns + 1 : 0;
   return taken;
 }
 
@@ -126,11 +123,10 @@ inline Past Lane::past_of(const ReadyRun& ready, const Position& position) const
   return is_new ? Past::none : Past::delivered;
 }
 
-/// Returns how many messages at the start of the run share their line and their order.
+/// Returns how many messages at the start of the run share their line.
 inline uint32_t Lane::count_alike(const ReadyRun& ready) const {
   if (ready.run.count == 1 || is_withdrawn(ready.run.first)) return 1;
-  const uint32_t most =
-      ready.place == Place::requeued ? log->equally_urgent(ready.run) : ready.run.count;
+  const uint32_t most = ready.run.count;
   if (ready.counter > 0 && !has_withdrawals() && (!queue_.suspects || queue_.suspects->empty()))
     return most;
   const Past past = past_of(ready, ready.run.first);
@@ -156,7 +152,6 @@ void Lane::put_back(ReadyRun ready, bool store) {
     if (store && queue_.identity.durable) part.ticket = queue_.store.ticket();
     part.past = past_of(part, first);
     part.packed = false;
-    if (part.place == Place::requeued && log->is_urgent(first)) part.order = ReadyRun::kUrgent;
     // What Flow may hold back must not take the room of other due retries.
     if (part.place == Place::due && (part.past == Past::suspect || queue_.takes_turns()))
       part.order = ReadyRun::kByPosition;
@@ -245,7 +240,8 @@ void Lane::note_no_delivery(const Run& run, uint32_t counter) const {
 
 uint32_t Lane::last_shown(const Position& position, uint32_t counter) const {
   if (!queue_.counts_deliveries() || counter == 0) return 0;
-  return log->counter_was_shown(position) ? counter : counter - 1;
+  const uint32_t shown = log->counter_was_shown(position) ? counter : counter - 1;
+  return shown - spared(position, shown);
 }
 
 void Lane::allow_paced(std::optional<uint64_t> count) {

@@ -53,7 +53,6 @@ struct Head {
   Fetched fetched;
   uint32_t counter = 0;
   bool redelivered = false;
-  bool urgent_turn = false;
 };
 
 /// Owns the ready messages of one priority: the fresh ones of its log, and those that came back.
@@ -64,6 +63,7 @@ class Lane {
       : number(its_number), log(std::move(its_log)), queue_(queue) {}
 
   const uint8_t number;
+  uint8_t priority = number;
   std::unique_ptr<MessageLog> log;
 
   // -- What is ready
@@ -71,6 +71,9 @@ class Lane {
   const CameBack& came_back() const { return came_back_; }
   /// Length limits apply to these. Paced messages are exempt, so that a full disk drops nothing.
   uint64_t unpaced() const { return log->fresh_count() + unpaced_back(); }
+  uint64_t unpaced_back() const {
+    return came_back_.count(Place::due) + came_back_.count(Place::requeued);
+  }
   uint64_t unpaced_bytes() const {
     return log->fresh_bytes() + came_back_.body_bytes(Place::due) +
            came_back_.body_bytes(Place::requeued);
@@ -139,6 +142,11 @@ class Lane {
   void unpark(const SettleRun& settled, uint32_t counter);
   void note_delivery(const Position& position, uint32_t counter, uint32_t count = 1) const;
   void note_no_delivery(const Run& run, uint32_t counter) const;
+  /// Returns how many of a message's `counter` returns were no failures (retry-spec 55).
+  uint32_t spared(const Position& position, uint32_t counter) const {
+    if (queue_.identity.type != QueueType::quorum || counter == 0) return 0;
+    return counter - FailureLog(*log).failures(position, counter);
+  }
   /// Returns the x-delivery-count of the last delivery of a message whose counter is now `counter`.
   uint32_t last_shown(const Position& position, uint32_t counter) const;
 
@@ -187,12 +195,11 @@ class Lane {
   /// Returns true if the lane knows nothing that its log does not, apart from `arrivals_ticket`.
   bool idle() const {
     return came_back_.empty() && due_out_.empty() && paced_out_.empty() && late_attempts.empty() &&
-           !own_ttl_seen && !ttl_search && urgent_turns == 0 && !changes_ && !open_arrivals.first();
+           !own_ttl_seen && !ttl_search && !changes_ && !open_arrivals.first();
   }
 
   // -- What other parts note about the log
 
-  uint8_t urgent_turns = 0;  // that were taken since the oldest fresh message had its turn
   /// These attempts wait until the earlier ones of their messages have been read.
   LazyContainer<std::map<Position, std::string>> late_attempts;
 
@@ -211,9 +218,6 @@ class Lane {
   OpenArrivals open_arrivals;  // a transient queue uses this instead
 
  private:
-  uint64_t unpaced_back() const {
-    return came_back_.count(Place::due) + came_back_.count(Place::requeued);
-  }
   bool paced_may_go() const { return came_back_.count(Place::paced) > 0 && allowance_ != 0U; }
   bool may_be_due(uint32_t counter) const {
     return !due_out_.empty() && (counter > 0 || uncounted_due_out_);

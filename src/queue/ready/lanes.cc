@@ -5,6 +5,8 @@
 
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/properties.h"
+#include "tarrymq/queue/dead_letter_sink.h"
+#include "tarrymq/queue/flow.h"
 #include "tarrymq/storage/store.h"
 
 namespace tarry {
@@ -28,6 +30,35 @@ struct LogSizes {
 
 }  // namespace
 
+uint8_t Lanes::last_number() const {
+  return queue_.identity.has_quorum_priorities()
+             ? kQuorumPriorityMax
+             : static_cast<uint8_t>(queue_.identity.max_priority);
+}
+
+uint8_t Lanes::number_for(std::optional<uint8_t> priority) const {
+  if (!queue_.identity.has_quorum_priorities())
+    return std::min(priority.value_or(0), last_number());
+  // Groups are sorted from the highest lane down, so only the lowest keeps them in order.
+  if (const auto& flow = queue_.settings().flow; flow && flow->group_order != GroupOrder::none)
+    return existing_.empty() ? 0 : existing_.front()->number;
+  uint8_t number = std::min(priority.value_or(kQuorumPriorityDefault), kQuorumPriorityMax);
+  if (number == kQuorumPriorityDefault) return 0;
+  if (number < kQuorumPriorityDefault) ++number;
+  DeadLetterSink* broker = queue_.letter_sink();
+  return find(number) || !broker || broker->admit_priority_lane() ? number : 0;
+}
+
+/// In a quorum queue, what has come back goes before the new messages of every priority.
+Lane* Lanes::overtaking_lane() const {
+  if (!queue_.identity.has_quorum_priorities()) return nullptr;
+  for (size_t i = existing_.size(); i-- > 0;) {
+    if (existing_[i]->unpaced_back() > 0) return existing_[i];
+  }
+  Lane* first = find(0);
+  return first && first->log->may_have_urgent() && first->log->fresh_count() > 0 ? first : nullptr;
+}
+
 Lane* Lanes::create(uint8_t number) {
   constexpr uint64_t kOpenErrorLogMs = 1000;
   auto log = MessageLog::open(queue_.store, queue_.log_options(number));
@@ -46,16 +77,20 @@ Lane* Lanes::create(uint8_t number) {
 Lane& Lanes::adopt(uint8_t number, std::unique_ptr<MessageLog> log) {
   if (by_number_.size() <= number) by_number_.resize(size_t{number} + 1);
   Lane& lane = *(by_number_[number] = std::make_unique<Lane>(queue_, number, std::move(log)));
+  if (queue_.identity.has_quorum_priorities() && number <= kQuorumPriorityDefault)
+    lane.priority = number == 0 ? kQuorumPriorityDefault : static_cast<uint8_t>(number - 1);
   lane.log->set_waker([this] { queue_.schedule(); });
   lane.log->set_size_watcher([this] { publish_sizes(); });
-  existing_.insert(std::ranges::lower_bound(existing_, number, {}, &Lane::number), &lane);
+  existing_.insert(std::ranges::lower_bound(existing_, lane.priority, {}, &Lane::priority), &lane);
   return lane;
 }
 
-/// A quorum queue without x-max-priority has one lane, in which such messages are urgent. This is
-/// not inlined, because it would cost every other publish a few instructions.
+/// This happens while a cluster has an older format. It is not inlined, because it would cost every
+/// other publish a few instructions.
 [[gnu::noinline]] void Lanes::note_high_priority(Lane& lane) const {
-  if (queue_.identity.type != QueueType::quorum || queue_.identity.max_priority > 0) return;
+  const auto& flow = queue_.settings().flow;
+  if (!queue_.identity.has_quorum_priorities() || (flow && flow->group_order != GroupOrder::none))
+    return;
   const Position end = lane.log->end_position();
   lane.log->mark_urgent({end.segment, end.ordinal - 1, 0});
 }
@@ -139,10 +174,7 @@ uint64_t Lanes::persistent_share(uint64_t count) const {
 void Lanes::note_empty() {
   transient_seen_ = persistent_seen_ = 0;
   queue_.figures().may_hold_letters.store(false, std::memory_order_relaxed);
-  for (Lane* lane : existing_) {
-    lane->own_ttl_seen = false;
-    lane->urgent_turns = 0;
-  }
+  for (Lane* lane : existing_) lane->own_ttl_seen = false;
 }
 
 bool Lanes::holds_move(const Origin& origin) const {

@@ -21,7 +21,13 @@ struct SleepingLanes {
   uint8_t number = 0;
 };
 
+inline constexpr uint8_t kQuorumPriorityDefault = 4, kQuorumPriorityMax = 31;
+
 /// Owns the lanes of a queue, one for each priority. A lane is created with its first message.
+///
+/// A lane's number is its priority, except that a quorum queue has its default priority in lane 0,
+/// and the lower ones in the lanes 1 to 4. Before format 17, lane 0 had all of its messages, and
+/// those of a high priority were marked as urgent.
 class Lanes {
  public:
   using List = std::vector<std::unique_ptr<Lane>>;
@@ -42,18 +48,17 @@ class Lanes {
   /// Returns the lane if it has a record at `position` that is not withdrawn, and null otherwise.
   Lane* find_live(uint8_t number, const Position& position) const;
   /// Returns null, and logs why, if the lane's log cannot be opened.
-  Lane* for_priority(uint8_t priority) {
-    const auto number =
-        static_cast<uint8_t>(std::min<uint16_t>(priority, queue_.identity.max_priority));
+  Lane* for_priority(std::optional<uint8_t> priority) {
+    const uint8_t number = priority || by_number_.size() > 1 ? number_for(priority) : 0;
     Lane* lane = find(number);
     return lane ? lane : create(number);
   }
   /// Call this right after a record has been appended to the lane.
-  void note_priority(Lane& lane, uint8_t priority) const {
-    constexpr uint8_t kNormalPriorityMax = 4;
-    if (priority > kNormalPriorityMax) [[unlikely]]
+  void note_priority(Lane& lane, std::optional<uint8_t> priority) const {
+    if (priority > kQuorumPriorityDefault && lane.number == 0) [[unlikely]]
       note_high_priority(lane);
   }
+  uint8_t last_number() const;
   /// Opens a log at startup. `in_batch` sees each waiting message that the log only counts.
   Result<std::unique_ptr<MessageLog>> recover_log(uint8_t number, SeeParked in_batch,
                                                   SeeDying see_dying);
@@ -79,6 +84,9 @@ class Lanes {
   void publish_sizes();
 
   Lane* highest_ready() const {
+    if (existing_.size() > 1) [[unlikely]] {
+      if (Lane* lane = overtaking_lane()) return lane;
+    }
     for (size_t i = existing_.size(); i-- > 0;) {
       Lane* lane = existing_[i];
       if (lane->has_deliverable()) return lane;
@@ -125,6 +133,8 @@ class Lanes {
     for (const Lane* lane : existing_) total += (lane->*kSize)();
     return total;
   }
+  uint8_t number_for(std::optional<uint8_t> priority) const;
+  Lane* overtaking_lane() const;
   Lane* create(uint8_t number);
   Lane& adopt(uint8_t number, std::unique_ptr<MessageLog> log);
   void note_high_priority(Lane& lane) const;

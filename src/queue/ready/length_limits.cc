@@ -39,16 +39,17 @@ bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
 
 }  // namespace
 
-bool would_overflow(const QueueSettings& settings, const Lanes& lanes, uint64_t body_bytes,
-                    uint64_t count) {
-  return (settings.max_length && lanes.unpaced() + count > *settings.max_length) ||
-         (settings.max_length_bytes &&
-          lanes.unpaced_bytes() + body_bytes > *settings.max_length_bytes);
+Length excess_of(const QueueSettings& settings, const Length& length) {
+  const auto above = [](uint64_t amount, std::optional<uint64_t> limit) {
+    return amount - std::min(amount, limit.value_or(amount));
+  };
+  return {above(length.count, settings.max_length),
+          above(length.body_bytes, settings.max_length_bytes)};
 }
 
-void drop_overflow(QueueContext& queue, Lanes& lanes, WorkShare& work,
+void drop_overflow(QueueContext& queue, Lanes& lanes, const Length& waiting, WorkShare& work,
                    DeadLetterStage& dead_letters) {
-  while (would_overflow(queue.settings(), lanes, 0, 0)) {
+  while (would_overflow(queue.settings(), lanes, waiting) && lanes.unpaced() > 0) {
     const uint64_t bytes_before = lanes.unpaced_bytes();
     if (!dead_letters.has_room()) {
       const uint64_t count = work.take_arrivals();

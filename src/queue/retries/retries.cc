@@ -25,7 +25,8 @@ bool Retries::delays(Outcome outcome) const {
   if (!queue_.settings().retry_enabled) return false;
   const bool failed = outcome == Outcome::reject_requeue || outcome == Outcome::channel_closed ||
                       outcome == Outcome::stopped;
-  const bool returned = outcome == Outcome::nack_requeue || outcome == Outcome::timed_out;
+  const bool returned = outcome == Outcome::nack_requeue || outcome == Outcome::timed_out ||
+                        (outcome == Outcome::recovered && queue_.tells_failures());
   switch (queue_.settings().retry.type) {
     case RetryType::rejections:
       return outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue;
@@ -54,11 +55,11 @@ void Retries::reject(Lane& lane, const SettleRun& settled, const DeliveryEnd& en
   for (uint32_t i = 0, count = 0; i < settled.run.count; i += count) {
     count = alike ? settled.run.count - i : 1;
     if (alike && jitter > 0)
-      count = burst_.share(count, retry_delay_ms(settings.retry, raised(end.counter)), jitter,
+      count = burst_.share(count, retry_delay_ms(settings.retry, end.delay_number()), jitter,
                            queue_.now_ms());
-    uint32_t delay_ms = delay_ms_of(end.counter, word ? word->delay_ms : std::nullopt);
+    uint32_t delay_ms = delay_ms_of(end, word ? word->delay_ms : std::nullopt);
     if (word && word->only_lengthens && word->delay_ms && settings.retry_enabled)
-      delay_ms = std::max(delay_ms, delay_ms_of(end.counter, std::nullopt));
+      delay_ms = std::max(delay_ms, delay_ms_of(end, std::nullopt));
     // The first one keeps its offset, and the others are found behind it.
     const Position first = FailureLog(*lane.log).with_offset(nth_of(settled.run, i));
     decide(lane, {lane.number, end, first, each, delay_ms, queue_.now_ceil_ms(),
@@ -125,7 +126,8 @@ void Retries::end_delivered(Lane& lane, const Run& run, EndCause cause, uint32_t
     reprieved_.get()[message_id(lane.number, run.first)] = {*word, cause};
     reprieved_bytes_ += word->delivery.body_bytes;
   } else {
-    dead_letters_.end(lane, run, cause, queue_.counts_deliveries() ? counter : 0,
+    const uint32_t shown = counter - lane.spared(run.first, counter);
+    dead_letters_.end(lane, run, cause, queue_.counts_deliveries() ? shown : 0,
                       word ? std::optional<std::string_view>(word->error) : std::nullopt);
   }
   if (word) answers_.confirm_settlement(*word);
@@ -148,13 +150,13 @@ void Retries::end_reprieve(const LateAnswer& answer) {
                 word.delivery.counter, &word);
 }
 
-/// `counter` belongs to the rejected delivery. No delay exceeds kDelayMsMax, so it fits in 32 bits.
-uint32_t Retries::delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms) {
+/// No delay exceeds kDelayMsMax, so it fits in 32 bits.
+uint32_t Retries::delay_ms_of(const DeliveryEnd& end, std::optional<uint64_t> asked_ms) {
   const RetrySettings& retry = queue_.settings().retry;
   if (asked_ms)
     return static_cast<uint32_t>(
         std::min({*asked_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax}));
-  uint64_t delay_ms = retry_delay_ms(retry, raised(counter));
+  uint64_t delay_ms = retry_delay_ms(retry, end.delay_number());
   if (retry.jitter_percent > 0) delay_ms = jittered_delay_ms(retry, delay_ms, jitter_() >> 20);
   return static_cast<uint32_t>(delay_ms);
 }

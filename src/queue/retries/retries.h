@@ -81,7 +81,7 @@ class Retries {
   void decide_again();
   RecordFacts facts_of(Rejection& rejection, const RecordView& record) const;
   std::string key_of(const Rejection& rejection, const RecordView& record) const;
-  uint32_t delay_ms_of(uint32_t counter, std::optional<uint64_t> asked_ms);
+  uint32_t delay_ms_of(const DeliveryEnd& end, std::optional<uint64_t> asked_ms);
   void park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt);
   void forget_undecided(Answers::Verdict verdict);
   void release_replies();
@@ -101,8 +101,5 @@ class Retries {
   std::linear_congruential_engine<uint64_t, 6364136223846793005, 1442695040888963407, 0> jitter_;
   JitterBurst burst_;
 };
-
-/// Returns the counter of a message after one more delivery. It stops at its largest value.
-inline uint32_t raised(uint32_t counter) { return counter == UINT32_MAX ? counter : counter + 1; }
 
 }  // namespace tarry

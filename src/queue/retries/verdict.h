@@ -2,23 +2,12 @@
 
 #include <cstdint>
 
+#include "queue/ready/delivery_end.h"
 #include "queue/ready/end_cause.h"
 #include "tarrymq/queue/flow.h"
 #include "tarrymq/queue/queue_handle.h"
 
 namespace tarry {
-
-/// How a delivery has ended, whether by a method, by a publish to amq.retry or by the broker.
-struct DeliveryEnd {
-  Outcome outcome = Outcome::ack;
-  uint32_t counter = 0;  // that the delivery carried
-  bool by_word = false;  // It came as an OwnWord.
-  bool withdrawn = false;
-  bool free = false;  // The counter stays, and the delivery limit is not checked (flow-spec 21).
-  bool delayed = false;
-  bool uncountable = false;     // The queue counts deliveries, but the disk refuses writes.
-  bool record_matters = false;  // It may have expired, or its worker may have published a copy.
-};
 
 /// What only the record tells. The defaults stand for one that cannot be read.
 struct RecordFacts {
@@ -38,9 +27,6 @@ struct DeliveryVerdict {
   EndCause cause = EndCause::count_;  // of its end
 };
 
-inline bool is_at_limit(const QueueSettings& settings, uint32_t counter) {
-  return settings.delivery_limit && counter >= *settings.delivery_limit;
-}
 inline bool halts(const QueueSettings& settings) {
   return settings.flow && settings.flow->group_order == GroupOrder::strict;
 }
@@ -57,7 +43,7 @@ inline bool halts(const QueueSettings& settings) {
   std::optional<EndCause> death;
   if (end.outcome == Outcome::drop) death = end.by_word ? EndCause::given_up : EndCause::rejected;
   if (end.uncountable && (!death || halts(settings))) return {Fate::pace};
-  if (!death && !end.free && is_at_limit(settings, end.counter)) death = EndCause::delivery_limit;
+  if (!death && !end.free && is_at_limit(settings, end)) death = EndCause::delivery_limit;
   if (death && !halts(settings)) return {Fate::end, *death};
   if (!death && !end.delayed) return {Fate::requeue};
   if (!record)

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <array>
 
-#include "queue/ready/length_limits.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/amqp/delay.h"
 #include "tarrymq/retry/policy.h"
@@ -72,6 +71,16 @@ void log_due_time(Lane& lane, DueEntry& entry) {
 uint64_t WaitingMessages::owed_since_ms() const {
   const uint64_t next_due_ms = companion_ ? companion_->next_due_ms().value_or(0) : 0;
   return next_due_ms == 0 || wait_for_consumers() ? 0 : std::max(next_due_ms, room_since_ms_);
+}
+
+/// Neither a start nor a new retry type pushes out messages for the waiting ones that it finds.
+/// Their excess only shrinks.
+Length WaitingMessages::without_found_excess() {
+  const Length all = limited();
+  const Length excess = excess_of(queue_.settings(), all + length_of(lanes_));
+  found_excess_ = {std::min({found_excess_.count, excess.count, all.count}),
+                   std::min({found_excess_.body_bytes, excess.body_bytes, all.body_bytes})};
+  return {all.count - found_excess_.count, all.body_bytes - found_excess_.body_bytes};
 }
 
 Companion& WaitingMessages::made_companion() {
@@ -380,11 +389,11 @@ bool WaitingMessages::admit(Lane& lane, const DueEntry& entry) {
 
 bool WaitingMessages::is_full_for(uint64_t body_bytes, Admitted besides) const {
   // A feed would take all room for as long as its stream has a backlog.
-  return refuses_when_full(queue_.settings()) &&
+  return refuses_when_full(queue_.settings()) && !queue_.settings().limits_waiting &&
          queue_.settings().overflow != Overflow::hold_feed &&
          lanes_.unpaced() + besides.count > 0 &&
-         would_overflow(queue_.settings(), lanes_, body_bytes + besides.body_bytes,
-                        1 + besides.count);
+         would_overflow(queue_.settings(), lanes_,
+                        {1 + besides.count, body_bytes + besides.body_bytes});
 }
 
 /// Postponing a large backlog over and over would take a core, and its entries would circle through
@@ -510,6 +519,7 @@ bool WaitingMessages::retime_due_entry(Lane& lane, DueEntry& entry) {
 
 void WaitingMessages::note_recovered(const RecoveredPark& park) {
   has_recovered_ = true;
+  found_excess_ = kAnyExcess;
   note_expiry(park.expires_ms(ttl_ms_of(park)));
   if (park.rejected_ms == kNeverRejectedMs) {
     has_planned_ = true;

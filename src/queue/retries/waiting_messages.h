@@ -11,7 +11,7 @@
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/jobs/running_jobs.h"
 #include "queue/ready/expiry.h"
-#include "queue/ready/lanes.h"
+#include "queue/ready/length_limits.h"
 #include "queue/retries/clock_watch.h"
 #include "queue/retries/due_time.h"
 #include "tarrymq/retry/companion.h"
@@ -42,6 +42,17 @@ class WaitingMessages {
   /// Returns null until a message has waited.
   Companion* companion() const { return companion_.get(); }
   uint64_t count() const { return companion_ ? companion_->count() : 0; }
+  /// Returns what the length limits count of them (retry-spec 56).
+  Length limited() const {
+    if (!companion_ || !queue_.settings().limits_waiting) return {};
+    return {companion_->count(), companion_->body_bytes()};
+  }
+  /// Returns the part of that for which drop-head makes room.
+  Length crowding() {
+    if (queue_.settings().limits_waiting) return without_found_excess();
+    found_excess_ = kAnyExcess;
+    return {};
+  }
   /// Returns how many of those have left already, as recovery has found. A job removes them soon.
   uint64_t moving_count() const { return moving_.size(); }
   uint64_t planned_count() const { return companion_ ? companion_->planned() : 0; }
@@ -140,6 +151,7 @@ class WaitingMessages {
   };
 
   Companion& made_companion();
+  Length without_found_excess();
   ColdReader make_cold(uint8_t lane, uint32_t segment, std::span<const DueEntry> entries);
   ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
   Timing plan_if_early(Lane& lane, Head& head);
@@ -180,6 +192,8 @@ class WaitingMessages {
   uint64_t first_expiry_ms_ = UINT64_MAX;  // no waiting message expires before this
   uint64_t lap_ends_ms_ = 0, lap_expiry_ms_ = UINT64_MAX;  // see end_lap()
   Admitted admitted_{};
+  static constexpr Length kAnyExcess{UINT64_MAX, UINT64_MAX};
+  Length found_excess_{};
   ClockWatch clock_{queue_};
   LazyTimer rest_timer_;
   uint64_t second_ends_ms_ = 0;

@@ -112,7 +112,8 @@ class RemoteBatch {
     uint64_t publish_number;
     uint32_t header_bytes, ttl_ms, counter, convoy, channel_serial;
     uint16_t route_bytes, channel;
-    uint8_t priority, hops;
+    std::optional<uint8_t> priority;
+    uint8_t hops;
     bool persistent, has_delivery_count, has_fault;
     Errand errand;
     bool operator==(const PublishFields&) const = default;

@@ -115,7 +115,7 @@ void BodySender::give_up(const std::string& failure) {
   for (const Stream& stream : streams_) {
     const Recipient& to = stream.recipient;
     if (Channel* channel = connection_.open_channel(to.channel, to.channel_serial))
-      channel->take_back_unsent(to.delivery_tag);
+      channel->take_back(to.delivery_tag, Outcome::not_delivered);
   }
   connection_.port().abort();
 }

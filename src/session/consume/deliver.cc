@@ -2,7 +2,6 @@
 
 #include "session/channel.h"
 #include "session/connection_impl.h"
-#include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/shortened_header.h"
 #include "tarrymq/runtime/log.h"
@@ -22,9 +21,8 @@ namespace {
 
 /// The result is valid until the next call.
 ByteSpan Channel::header_of(const Delivery& delivery, bool with_note) {
-  return delivered_header(rewritten_header_,
-                          without_hidden_headers(delivery.record.header, with_note),
-                          delivery.shown_counter(), delivery.last_error);
+  return delivery.header_to_send(rewritten_header_,
+                                 without_hidden_headers(delivery.record.header, with_note));
 }
 
 void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {

@@ -107,6 +107,8 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
   const UnackedRun* run = unacked_.find_run(tag);
   if (!run) {
     if (connection_.blocked().departed()) return;
+    if (tag <= last_timed_out_tag_)
+      return confirms_ ? on_confirm(answer_to(expect_confirm(1), true)) : void();
     return connection_.fail(
         this, PeerError::precondition_failed("unknown delivery tag " + std::string(key)));
   }

@@ -28,6 +28,9 @@ enum class AckKind : uint8_t {
 /// segment has such an ordinal.
 inline constexpr uint32_t kAttemptsBit = uint32_t{1} << 31;
 
+/// The same bit makes a raise event hold the number of failures, plus one, in place of the counter.
+inline constexpr uint32_t kFailuresBit = kAttemptsBit;
+
 /// A delivery note is stored as a raise of no records.
 enum class DeliveryNote : uint8_t {
   undelivered,

@@ -113,6 +113,9 @@ void AckReplay::apply(Segment& segment, const AckEvent& event, uint64_t offset) 
         segment.set_attempts(of, {offset + event.error_at, event.error_bytes});
       break;
     case AckKind::raise: {
+      if (const uint32_t of = first ^ kFailuresBit; of < segment.count)
+        segment.make_failures().counts.set({of, std::min(event.count, segment.count - of)},
+                                           event.counter);
       if (first >= segment.count) break;
       const OrdinalRun run{first, std::min(event.count, segment.count - first)};
       if (event.note) {

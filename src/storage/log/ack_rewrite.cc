@@ -102,6 +102,8 @@ void AckRewrite::put_record(uint32_t ordinal) {
   const bool has_returned = park_at != 0 && !is_dying && !replay_.parked.test(ordinal);
   if (!state_->is_gone(ordinal) && (counter > 0 || has_returned))
     put_raise(events_, {ordinal, 1}, counter);
+  if (const uint32_t failures = state_->failures ? state_->failures->counts.get(ordinal) : 0)
+    put_raise(events_, {ordinal | kFailuresBit, 1}, failures);
   flush(StagedAcks::kPieceBytes);
 }
 

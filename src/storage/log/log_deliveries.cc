@@ -87,12 +87,4 @@ bool MessageLog::is_urgent(const Position& position) const {
   return segment && segment->notes.urgent.test(position.ordinal);
 }
 
-uint32_t MessageLog::equally_urgent(const Run& run) const {
-  const Segment* segment = state_->find(run.first.segment);
-  if (!segment) return run.count;
-  const Bitmap& marks = segment->notes.urgent;
-  const uint32_t first = run.first.ordinal;
-  return marks.find(first, first + run.count, !marks.test(first)) - first;
-}
-
 }  // namespace tarry

@@ -113,6 +113,7 @@ void Segment::set_attempts(uint32_t ordinal, ErrorPlace place) {
 void Segment::forget_attempts() {
   if (!failures) return;
   failures->attempts = {};
+  failures->counts = {};
   failures->claim_attempts();
 }
 

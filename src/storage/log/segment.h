@@ -89,6 +89,7 @@ class ErrorPlaces {
 struct FailureNotes {
   Bitmap waiting;  // A bit counts only while its record is held.
   ErrorPlaces attempts;
+  CounterMap counts;             // one more than FailureLog::failures(), where that was set
   std::vector<uint16_t> labels;  // by ordinal
   SegmentTally tally;
   VhostClaim attempts_claim{process_memory.attempts}, labels_claim{process_memory.causes};
@@ -98,7 +99,7 @@ struct FailureNotes {
     for (; count > 0 && ordinal < labels.size(); --count) labels[ordinal++] = 0;
   }
   size_t memory_bytes() const {
-    return sizeof *this + waiting.memory_bytes() + attempts.memory_bytes() +
+    return sizeof *this + waiting.memory_bytes() + attempts.memory_bytes() + counts.memory_bytes() +
            labels.capacity() * sizeof labels[0];
   }
 };
@@ -209,7 +210,9 @@ struct Segment {
   /// Forgets the error texts and attempts of records that are gone.
   void forget_texts(OrdinalRun run) {
     if (!errors.empty()) errors.erase(run);
-    if (!failures || failures->attempts.empty()) return;
+    if (!failures) return;
+    if (!failures->counts.empty()) failures->counts.erase(run);
+    if (failures->attempts.empty()) return;
     failures->attempts.erase(run);
     failures->claim_attempts();
   }

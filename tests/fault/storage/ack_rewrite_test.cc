@@ -108,8 +108,9 @@ std::string describe_recovered(StorageWorld& world, const std::vector<Out>& all)
     MessageLog& log = world.log();
     if (!log.live(out.position) || world.read(out.position, fetched) != Fetch::ok) continue;
     text << out.id << ' ' << fetched.counter << fetched.redelivered
-         << log.counter_was_shown(out.position) << log.was_admitted(out.position)
-         << log.park_error(out.position) << attempts_in(world, out) << '\n';
+         << log.counter_was_shown(out.position) << log.was_admitted(out.position) << ' '
+         << FailureLog(log).failures(out.position, fetched.counter) << log.park_error(out.position)
+         << attempts_in(world, out) << '\n';
   }
   const StorageWorld::Found found = world.look();
   for (const auto& [id, park] : found.parked)
@@ -156,6 +157,7 @@ std::string play_failures(uint32_t seed, const JournalSizes& journal, uint64_t s
       log.note_error(out.position, text);
       if (!text.empty()) texts[out.id] = text;
     } else if (action < 90) {
+      if (step % 2 == 0) FailureLog(log).set_failures({out.position, 1}, step % 7, step);
       world.requeue(out, step);
     } else if (action < 100) {
       log.note_delivery(out.position, step, false);

@@ -148,7 +148,7 @@ Message decode_message(std::string route, std::string_view header, const std::st
   message.id = std::stoi(body);
   message.bytes = static_cast<int>(view->body_size);
   if (body != body_of(message)) throw std::runtime_error("a body has changed: " + body);
-  message.priority = view->priority;
+  message.priority = view->priority.value_or(0);
   message.persistent = view->delivery_mode == 2;
   message.route = std::move(route);
   if (view->expiration) message.ttl = std::stoi(std::string(*view->expiration));

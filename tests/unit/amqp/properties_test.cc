@@ -100,7 +100,7 @@ TEST(Properties, EachPropertyAloneIsFoundAlone) {
     const std::string payload = one.build(0);
     const PropertiesView v = view_of(payload);
     EXPECT_EQ(v.flags, flag);
-    const int there = !v.headers.empty() + (v.delivery_mode != 0) + (v.priority != 0) +
+    const int there = !v.headers.empty() + (v.delivery_mode != 0) + v.priority.has_value() +
                       v.expiration.has_value() + v.user_id.has_value() + v.reply_to.has_value() +
                       v.content_type.has_value() + v.content_encoding.has_value() +
                       v.correlation_id.has_value() + v.message_id.has_value() + v.type.has_value() +

@@ -205,12 +205,12 @@ TEST_F(Dumps, ARetryOverrideThatCannotBeHonouredIsNamed) {
       {"name": "q", "vhost": "/", "durable": true, "arguments": {"x-delayed-retry-min": 5}, "retry_override": {"limit": 2}}]})");
   EXPECT_EQ(import(dump), std::vector<std::string>{});
   EXPECT_EQ(import(dump), std::vector<std::string>{}) << "the same again";
-  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 2u);
+  EXPECT_EQ(management().retries->settings("/", "q")->values.limit, 2u);
   json other = dump;
   other["queues"][0]["retry_override"] = {{"limit", 3}};
   EXPECT_TRUE(names(import(other),
                     "queue 'q' in vhost '/': retry_override left out: the queue already exists"));
-  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 2u);
+  EXPECT_EQ(management().retries->settings("/", "q")->values.limit, 2u);
   other["queues"][0]["name"] = "bad";
   other["queues"][0]["retry_override"] = {{"limit", "many"}};
   EXPECT_TRUE(

@@ -188,7 +188,7 @@ TEST_F(Persistence, Rule21_ImportLeavesCompanionsOutAndNamesThem) {
   EXPECT_FALSE(management().queues->find("/", "amq.retry-q"));
 }
 
-TEST_F(Persistence, Rule7_ImportedPoliciesGiveTheirRetryKeysToARule) {
+TEST_F(Persistence, Rule7_AnImportLeavesOutRetryKeysWithoutAType) {
   auto report =
       import({{"policies",
                json::array({{{"name", "p"},
@@ -197,7 +197,7 @@ TEST_F(Persistence, Rule7_ImportedPoliciesGiveTheirRetryKeysToARule) {
                              {"definition", {{"delayed-retry-min", 5}, {"max-length", 3}}}}})}});
   ASSERT_TRUE(report);
   ASSERT_EQ(report->skipped.size(), 1u);
-  EXPECT_NE(report->skipped[0].find("retry rule 'p'"), std::string::npos);
+  EXPECT_NE(report->skipped[0].find("delayed-retry-min left out"), std::string::npos);
   auto policies = management().policies->list({}, false);
   ASSERT_EQ(policies.size(), 1u);
   EXPECT_EQ(policies[0].definition, arguments({{"max-length", FieldValue::int32(3)}}));

@@ -1,6 +1,6 @@
 #include <gtest/gtest.h>
 
-#include "broker/policy/policies.h"
+#include "broker/policy/resolve.h"
 
 namespace tarry {
 namespace {
@@ -15,18 +15,28 @@ FieldTable number(std::string key, int64_t value) {
   return {{{std::move(key), FieldValue::int64(value)}}};
 }
 
+QueueSettings effective_settings(QueueSettings declared, FieldTable arguments,
+                                 const FieldTable& definition) {
+  QueueInputs inputs;
+  inputs.set_arguments(std::move(arguments), {{}, std::move(declared)});
+  ChosenRules rules;
+  if (!definition.empty()) rules.policy = *check_policy(info("p", "", 0, definition), false);
+  rules.definition = definition;
+  inputs.rules = SharedValue(std::move(rules));
+  return resolve({}, inputs).settings;
+}
+
 std::string refusal(PolicyInfo policy, bool operators = false) {
   auto checked = check_policy(std::move(policy), operators);
   return checked ? "" : std::to_string(checked.error().code) + " " + checked.error().text;
 }
 
-TEST(Policies, Rule7_RetryKeysAre400AndTheReasonPointsAtTheOverride) {
+TEST(Policies, Rule7_ARetryKeyAloneIs400) {
   for (bool operators : {false, true}) {
     for (const char* key : {"delayed-retry-min", "delayed-retry-multiplier", "delayed-retry-max",
                             "delayed-retry-type"}) {
       std::string text = refusal(info("p", ".*", 0, number(key, 5)), operators);
-      EXPECT_TRUE(text.starts_with("400 ")) << text;
-      EXPECT_NE(text.find("override"), std::string::npos) << text;
+      EXPECT_TRUE(text.starts_with("400 " + std::string(key))) << text;
     }
   }
 }

@@ -3,7 +3,7 @@
 
 #include <map>
 
-#include "broker/policy/policies.h"
+#include "broker/policy/resolve.h"
 #include "broker/vhost/declare.h"
 #include "tarrymq/retry/retry_override.h"
 
@@ -33,7 +33,9 @@ std::optional<QueueSettings> check(const Arguments& arguments, std::string_view 
 }
 
 std::optional<uint64_t> own_limit(const QueueSettings& settings) {
-  return effective_settings(settings, {}, {}).delivery_limit;
+  QueueInputs inputs;
+  inputs.declared = SharedValue(settings);
+  return resolve({}, inputs).settings.delivery_limit;
 }
 
 std::string error(const Arguments& arguments, std::string_view queue = "orders") {

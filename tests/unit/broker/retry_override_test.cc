@@ -43,7 +43,7 @@ TEST_F(RetryOverrides, Rule36_ItIsDurableAndShownBesideWhatWasDeclared) {
     EXPECT_EQ(info->declared.limit, 5u);
     EXPECT_EQ(info->changes, changes_of(20, 2));
     EXPECT_EQ(info->effective.min_ms, 20u);
-    EXPECT_EQ(info->effective_limit, 2u);
+    EXPECT_EQ(info->values.limit, 2u);
     EXPECT_EQ(management().queues->find("/", "q")->delivery_limit, 2u);
     // What was declared rules equivalence.
     EXPECT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
@@ -67,9 +67,9 @@ TEST_F(RetryOverrides, Rule36_APolicysDeliveryLimitStillCountsIfItIsLower) {
   ASSERT_TRUE(declare(queue("q", retry_arguments_of(500, 5))));
   put_policy({"/", "p", "q", "queues", 0, arguments({{"delivery-limit", FieldValue::int64(3)}})});
   ASSERT_TRUE(put_override("q", changes_of({}, 9)));
-  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 3u);
+  EXPECT_EQ(management().retries->settings("/", "q")->values.limit, 3u);
   ASSERT_TRUE(put_override("q", changes_of({}, 1)));
-  EXPECT_EQ(management().retries->settings("/", "q")->effective_limit, 1u);
+  EXPECT_EQ(management().retries->settings("/", "q")->values.limit, 1u);
 }
 
 TEST_F(RetryOverrides, Rule36_ItNeedsAMinimumAndTheRightToConfigureTheQueue) {

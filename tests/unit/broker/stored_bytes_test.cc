@@ -132,18 +132,18 @@ class StoredBytes : public BrokerTest {
     entry.handle = vhost().find_queue("first");
     add("queue-none", queue_key("v", "q"), queue_value(entry));
     entry.arguments = arguments({{"x-job-due-by", FieldValue::text("header:e")}});
-    entry.changed_flow().changes = arguments({{"group_by", FieldValue::text("type")}});
+    entry.flow_override = SharedValue(arguments({{"group_by", FieldValue::text("type")}}));
     add("queue-jobs", queue_key("v", "q"), queue_value(entry));
     add("retry_rule-jobs", retry_rule_key("v", "r"),
-        value_of(RetryRuleInfo{"v", "r", "", 0, {}, entry.flow().changes}));
-    entry.changed_flow().changes = {};
+        value_of(RetryRuleInfo{"v", "r", "", 0, {}, *entry.flow_override}));
+    entry.flow_override = {};
     entry.arguments = arguments({{"x-job-id-by", FieldValue::text("header:i")}});
     add("queue-job_ids", queue_key("v", "q"), queue_value(entry));
     entry.handle = vhost().find_queue("second");
     entry.arguments = arguments(
         {{"x-group-by", FieldValue::text("queue")}, {"x-stream-source", FieldValue::text("s")}});
     entry.retry_override = SharedValue(all_retry_settings());
-    entry.changed_flow().changes = some_flow_values();
+    entry.flow_override = SharedValue(some_flow_values());
     entry.changed_flow().pause = Pause{"note", 21, 22};
     add("queue-all", queue_key("v", "q"), queue_value(entry));
   }
@@ -250,6 +250,7 @@ class StoredBytes : public BrokerTest {
         return {parameter_key(read.component, read.vhost, read.name), value_of(read)};
       }
       case Kind::tombstone:
+      case Kind::priority_lanes:
         return {sample.key, tombstone_value()};
       case Kind::redrive: {
         const StoredRedrive read = *redrive_from(parts[0], table);
@@ -284,7 +285,7 @@ class StoredBytes : public BrokerTest {
     EXPECT_TRUE(read.declare.durable);
     entry.arguments = read.declare.arguments;
     entry.retry_override = SharedValue(read.retry_override);
-    entry.changed_flow().changes = read.flow_override;
+    entry.flow_override = SharedValue(read.flow_override);
     entry.changed_flow().pause = read.pause;
     return entry;
   }

@@ -81,12 +81,12 @@ TEST_F(Streams, ST65_APolicyRulesOverTheArgumentAndAnOperatorOnlyLowersIt) {
   QueueEntry entry;
   const auto checked =
       check_queue("/", stream("s", arguments({{"x-max-length-bytes", FieldValue::int32(100)}})));
-  entry.declared = SharedValue(checked->settings);
+  entry.set_arguments(arguments({{"x-max-length-bytes", FieldValue::int32(100)}}), *checked);
   const auto size_with = [&](bool operators, const char* key, int32_t value) {
     const PolicyInfo info{"/",      key,   ".*",
                           "queues", value, arguments({{key, FieldValue::int32(value)}})};
     (operators ? own.operator_policies : own.policies).put(*check_policy(info, operators));
-    Registry::refresh_policy(own, checked->identity, entry);
+    Registry::refresh_rules(own, checked->identity, entry);
     return registry.effective(checked->identity, entry).max_length_bytes;
   };
   EXPECT_EQ(size_with(true, "max-length-bytes", 500), 100u);

@@ -350,6 +350,12 @@ struct FakePolicyOperations : PolicyOperations, virtual FakeState {
     }
     return std::nullopt;
   }
+  Result<SettingsPreview, PeerError> preview(const Login&, PolicyInfo, bool, bool) override {
+    return SettingsPreview();
+  }
+  SettingsPreview preview_removal(const std::string&, const std::string&, bool, bool) override {
+    return {};
+  }
   void put(PolicyInfo policy, bool, Answer<bool> answer) override {
     put_policy_info = std::move(policy);
     give(answer, true);
@@ -445,8 +451,7 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
     return RetryRulePreview{{rule}};
   }
   SettingLosses losses_by_put(RetryRuleInfo) override { return {}; }
-  SettingLosses losses_by_removal(const std::string&, const std::string&) override { return {}; }
-  SettingLosses losses_to_policy(const std::string&, const std::string&) override { return {}; }
+  SettingsPreview preview_removal(const std::string&, const std::string&) override { return {}; }
   SettingNames settings_of(const std::string&, const std::string&) override { return {}; }
   Result<Protection, PeerError> plan_protection(const Login&, const ProtectRequest&) override {
     return Protection();

@@ -16,7 +16,12 @@ class RetryApi : public ManagementWorld {
     broker.retry_info.declared.multiplier = broker.retry_info.effective.multiplier = 2;
     broker.retry_info.effective.max_ms = 3000;
     broker.retry_info.changes.max_ms = 3000;
-    broker.retry_info.declared.limit = broker.retry_info.effective_limit = 4;
+    broker.retry_info.declared.limit = 4;
+    broker.retry_info.values = with_fallback(broker.retry_info.changes, broker.retry_info.declared);
+    broker.retry_info.values.jitter_percent = 0;
+    for (const char* name : {"min", "multiplier", "limit"})
+      broker.retry_info.settings.push_back({name, {}, QueueSetting::Source::arguments});
+    broker.retry_info.settings.push_back({"max", {}, QueueSetting::Source::override_});
     broker.retry_info.enabled = true;
   }
 };
@@ -28,7 +33,7 @@ TEST_F(RetryApi, Rule36_GetShowsDeclaredOverrideEffectiveAndTheSchedule) {
     "declared": {"min": 500, "multiplier": 2, "max": null, "limit": 4, "jitter": 0, "max_age": null, "type": null,
                  "delays": null},
     "override": {"max": 3000}, "rule": null, "enabled": true, "unavailable": null, "dead_letter_exchange": null,
-    "protection": null,
+    "protection": null, "policy": null,
     "dead_letter_problem": null, "warnings": [], "dead_letter_rule": null, "holds_dead_letters": false,
     "sources": {"min": "declared", "multiplier": "declared", "max": "override", "limit": "declared", "jitter": "default"},
     "effective": {"min": 500, "multiplier": 2, "max": 3000, "limit": 4, "jitter": 0, "max_age": null, "type": null,

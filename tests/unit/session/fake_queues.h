@@ -22,7 +22,7 @@ class FakeQueue {
   struct Published {
     std::string route, header, body;
     bool persistent;
-    uint8_t priority;
+    std::optional<uint8_t> priority;
     uint32_t ttl_ms;
     bool has_delivery_count;
     uint64_t number;

@@ -55,7 +55,7 @@ TEST_P(PublishAlike, EachArrivesWithItsOwnBodyAndProperties) {
     EXPECT_EQ(m.header, all[i].properties.build(all[i].body.size())) << i;
     EXPECT_EQ(m.route, make_route("", "q")) << i;
     EXPECT_EQ(m.persistent, all[i].properties.delivery_mode == 2) << i;
-    EXPECT_EQ(m.priority, all[i].properties.priority.value_or(0)) << i;
+    EXPECT_EQ(m.priority, all[i].properties.priority) << i;
     EXPECT_EQ(m.ttl_ms, all[i].properties.expiration ? 1000u : kNoTtl) << i;
     EXPECT_EQ(m.number, 0u) << i;
   }

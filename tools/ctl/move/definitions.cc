@@ -26,12 +26,6 @@ Json content_of(const Json& entry) {
   return fields_of(entry, {"password_hash", "pattern", "definition", "configure", "write", "read"});
 }
 
-bool has_retry_keys(const Json& policy) {
-  const Json definition = at_path(policy, "definition");
-  return std::any_of(definition.items().begin(), definition.items().end(),
-                     [](const auto& one) { return one.key().starts_with("delayed-retry-"); });
-}
-
 /// Returns words such as "'orders' in vhost '/'".
 std::string entry_label(const Json& entry) {
   return "'" + text_at(entry, entry.contains("name") ? "name" : "user") + "'" +
@@ -70,12 +64,10 @@ Json inventory_key(const std::string& kind, const Json& entry) {
 
 Inventory inventory_of(const Json& definitions) {
   Inventory all;
-  // A policy that has only the keys of retries becomes a retry rule.
   for (const auto& [section, kind] : {std::pair{"exchanges", "exchange"},
                                       {"queues", "queue"},
                                       {"bindings", "binding"},
                                       {"policies", "policy"},
-                                      {"retry_rules", "policy"},
                                       {"operator_policies", "operator_policy"},
                                       {"schedules", "schedule"},
                                       {"parameters", ""}}) {
@@ -179,14 +171,8 @@ Json definitions_to_copy(const Json& there, const Json& wanted, const Json& here
       for (const Json& entry : at_path(here, section))
         present[identity_of(entry)] = content_of(entry);
     }
-    // A policy with the keys of retries has become a rule, which may have been changed since.
-    std::set<Json> rules;
-    if (section == "policies") {
-      for (const Json& rule : at_path(here, "retry_rules")) rules.insert(identity_of(rule));
-    }
     for (const Json& entry : entries) {
       if (!belongs(section, entry)) continue;
-      if (rules.contains(identity_of(entry)) && has_retry_keys(entry)) continue;
       const auto found = present.find(identity_of(entry));
       if (found == present.end())
         copy[section].push_back(entry);

@@ -15,6 +15,8 @@ struct FlowInfo {
   QueueNumbers numbers;
   FlowLook look;
   std::string protection{};  // the rule of `protect` that fills the gaps of `rule`, or ""
+  bool is_policy = false;    // `rule` names a policy.
+  std::vector<QueueSetting> settings{};
 };
 
 /// Says who asks about which queue.

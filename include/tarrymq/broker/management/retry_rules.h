@@ -1,8 +1,8 @@
 #pragma once
 
-#include <set>
-
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/preview.h"
+#include "tarrymq/broker/protect_options.h"
 
 namespace tarry {
 
@@ -11,27 +11,6 @@ struct QueueNote {
   std::string queue, text;
   friend bool operator<(const QueueNote& a, const QueueNote& b) { return a.queue < b.queue; }
 };
-
-/// Counts queues, and keeps the names that sort first.
-struct NamedQueues {
-  static constexpr size_t kNamesMax = 100;
-  uint64_t count = 0;
-  std::set<std::string> names{};
-
-  void add(const std::string& name) {
-    ++count;
-    names.insert(name);
-    if (names.size() > kNamesMax) names.erase(std::prev(names.end()));
-  }
-};
-
-/// The retry and flow settings that a queue has. The word `retries` stands for its schedule, and
-/// `protection` for a rule of `protect`.
-using SettingNames = std::set<std::string>;
-/// Returns those that are gone, with commas.
-std::string lost_settings(const SettingNames& before, const SettingNames& after);
-/// The queues that a change takes settings from, by the text of lost_settings().
-using SettingLosses = std::map<std::string, NamedQueues>;
 
 /// A rule and what it does at present.
 struct RetryRuleState {
@@ -53,15 +32,13 @@ struct RetryRulePreview {
   std::vector<QueueNote> unroutable{};  // Their dead letters reach no queue. The text says why.
   std::vector<QueueNote> overruled{};   // The text names the rule that wins.
   NamedQueues completed_by_protect{};   // They get the retry settings that the rule lacks.
+  SettingsPreview settings{};
 };
 
 /// What `protect` is asked for. Whatever is unset stays as it is, or is chosen for a new rule.
 struct ProtectRequest {
   std::string vhost, name, pattern;
-  FieldTable defaults{};   // A new rule begins with these settings.
-  FieldTable suggested{};  // These only fill gaps.
-  FieldTable given{};
-  std::vector<std::string> off{};  // the settings to remove
+  ProtectOptions options{};
   std::optional<int64_t> priority{};
   std::optional<std::string> apply_to{};
   std::vector<std::string> except{};  // These are added to those of the rule.
@@ -97,11 +74,9 @@ class RetryRuleOperations {
   virtual std::vector<RetryRuleState> list(const std::string& vhost) = 0;
   virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
   virtual Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo rule) = 0;
-  /// These say what put() and remove() would take from queues. An invalid rule takes nothing.
+  /// Says what put() would take from queues. An invalid rule takes nothing.
   virtual SettingLosses losses_by_put(RetryRuleInfo rule) = 0;
-  virtual SettingLosses losses_by_removal(const std::string& vhost, const std::string& name) = 0;
-  /// Says what a policy that has been set takes from queues, with its dead-letter exchange.
-  virtual SettingLosses losses_to_policy(const std::string& vhost, const std::string& name) = 0;
+  virtual SettingsPreview preview_removal(const std::string& vhost, const std::string& name) = 0;
   /// Any thread may call it. A missing queue has none.
   virtual SettingNames settings_of(const std::string& vhost, const std::string& queue) = 0;
   /// Changes nothing, and visits every queue of the vhost.

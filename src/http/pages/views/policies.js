@@ -1,7 +1,8 @@
 // Policies: arguments for queues and exchanges by their names, changed without declaring anything again.
-import { del, may, path, put } from '../js/api.js';
+import { call, del, may, path, put } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Pairs, Text, object_of, rows_of, useForm } from '../js/form.js';
+import { many } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
@@ -12,7 +13,11 @@ import { useStore } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 import { useVhosts } from './exchanges.js';
 
+const QUEUES = [['queues', 'queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues'], ['streams', 'streams']];
 const KNOWN = {
+  protect: 'true gives queues all that the command protect gives; its options, such as delays and framework, go beside it',
+  'delayed-retry-type': 'for quorum queues: which requeues are delayed, as all, failed or returned', 'delayed-retry-min': 'the first delay in milliseconds',
+  'delayed-retry-max': 'milliseconds up to which the delay grows',
   'dead-letter-exchange': 'exchange that receives dead letters', 'dead-letter-routing-key': 'routing key for dead letters',
   'message-ttl': 'milliseconds until a message expires', expires: 'milliseconds until an unused queue is deleted',
   'max-length': 'maximum number of ready messages', 'max-length-bytes': 'maximum total size of ready messages, in bytes',
@@ -22,13 +27,21 @@ const KNOWN = {
   'federation-upstream': 'upstream from which a queue fetches messages; add it on the Links page',
 };
 
+/** Says in sentences what the dry run of a change takes from queues. */
+const losses_of = (preview) => preview.losses.map(({ settings, queues, queue_names }) => `This takes ${settings} from ${many(queues, 'queue')}, such as ${queue_names[0]}.`);
+
 function Edit({ close, kind, vhost, policy }) {
   const vhosts = useVhosts();
   const [v, change] = useForm({ vhost: policy?.vhost ?? vhost, name: policy?.name ?? '', pattern: policy?.pattern ?? '',
     apply: policy?.['apply-to'] ?? 'queues', priority: String(policy?.priority ?? 0), rows: policy ? rows_of(policy.definition) : [{ key: '', value: '', kind: 'auto' }] });
-  const send = () => put(`${kind}/` + path`${v.vhost}/${v.name}`,
-    { pattern: v.pattern, definition: object_of(v.rows), priority: Number(v.priority), 'apply-to': v.apply });
-  const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ['queues', 'queues'], ['streams', 'streams'], ['exchanges', 'exchanges']] : [['queues', 'queues'], ['streams', 'streams']];
+  const send = async () => {
+    const here = `${kind}/` + path`${v.vhost}/${v.name}`;
+    const body = { pattern: v.pattern, definition: object_of(v.rows), priority: Number(v.priority), 'apply-to': v.apply };
+    const losses = losses_of(await put(`${here}?dry_run=true`, body));
+    if (losses.length > 0 && !await confirm({ title: 'Apply the policy?', action: 'Apply', text: `${losses.join(' ')} Waiting messages still come back when due.` })) return false;
+    return put(here, body);
+  };
+  const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ...QUEUES, ['exchanges', 'exchanges']] : QUEUES;
   return html`
     <${Form} close=${close} action="Apply" send=${send}>
       <div class="row">
@@ -41,7 +54,7 @@ function Edit({ close, kind, vhost, policy }) {
         <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching policy with the highest priority applies" />
       </div>
       <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
-        hint="A policy cannot set retry delays. Use a rule on the Retries page, or a queue's Retry schedule tab." />
+        hint="For retries, set protect to true." />
     <//>`;
 }
 
@@ -59,8 +72,10 @@ export function Policies() {
     }
   };
   const remove = async (p) => {
-    const sure = await confirm({ title: `Remove policy ${p.name}?`, action: 'Remove', text: `Anything that uses this policy (pattern "${p.pattern}") switches immediately to the next matching policy, if there is one.` });
-    if (sure && await attempt(() => del(`${kind}/` + path`${p.vhost}/${p.name}`), `Policy ${p.name} was removed.`)) list.again?.();
+    const here = `${kind}/` + path`${p.vhost}/${p.name}`;
+    const losses = await call('DELETE', `${here}?dry_run=true`).then(losses_of, () => []);   // The removal reports the error.
+    const sure = await confirm({ title: `Remove policy ${p.name}?`, action: 'Remove', text: `Anything that uses this policy (pattern "${p.pattern}") switches immediately to the next matching policy, if there is one. ${losses.join(' ')}` });
+    if (sure && await attempt(() => del(here), `Policy ${p.name} was removed.`)) list.again?.();
   };
   const columns = [
     { key: 'name', label: 'Policy', sort: 'name', cell: (p) => html`<${Name}>${p.name}<//>` },

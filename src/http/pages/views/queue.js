@@ -15,6 +15,7 @@ import { causes_path } from './causes.js';
 import { CONSUMER_COLUMNS, consumer_key } from './consumers.js';
 import { Bind, Bindings, useBindings } from './exchange.js';
 import { protect } from '../rules/protect.js';
+import { QueueSettings } from '../rules/queue_settings.js';
 import { Publish } from './publish.js';
 import { QueueAlerts } from './queue_alerts.js';
 import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages, trash_fate } from './queue_dead.js';
@@ -108,6 +109,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
         ]} />
       <//>
+      <${QueueSettings} vhost=${vhost} name=${name} />
       <${Panel} title="Arguments"><${Table} of=${q.arguments} none="The queue was declared without arguments." /><//>
       ${!stream && html`<${QueueAlerts} q=${q} />`}
     </div>`;

@@ -68,7 +68,7 @@ function Override({ close, q, data }) {
   return html`
     <${Form} close=${close} action="Apply" send=${() => put(`${queue_path(q)}/flow`, filled_in(texts))}>
       <p>These values apply at once, also to the backlog. An empty field keeps the value of the queue's arguments or its retry rule.</p>
-      <${FlowFields} values=${texts} change=${change} inherited=${{ ...flow_texts(data.rule), ...flow_texts(data.declared) }} />
+      <${FlowFields} values=${texts} change=${change} inherited=${{ ...flow_texts(data.rule ?? data.policy), ...flow_texts(data.declared) }} />
     <//>`;
 }
 
@@ -107,7 +107,7 @@ export function QueueFlow({ q, flow, changed }) {
     if (sure && await attempt(() => del(`${queue_path(q)}/flow`), 'Override removed.')) changed();
   };
   return html`<${Loaded} live=${flow}>${(data) => {
-    const is_set = (key) => [data.rule, data.declared, data.override].some((values) => (values?.[key] ?? null) !== null);
+    const is_set = (key) => [data.rule, data.policy, data.declared, data.override].some((values) => (values?.[key] ?? null) !== null);
     const keys = FLOW_KEYS.filter(([key]) => is_set(key) || (key.startsWith('breaker') && data.effective.breaker_failures));
     const tools = has_values(data.override)
       ? html`<button onClick=${change}>Change the override …</button><button onClick=${remove}>Remove the override …</button>`

@@ -17,7 +17,8 @@ const has_override = (data) => has_values(data.override);
 
 /** Returns the settings that apply where the override has none. */
 function inherited(data) {
-  const texts = laid_over(retry_texts(data.rule?.type === 'disabled' ? {} : data.rule), retry_texts(data.declared));
+  const rule = data.rule ?? data.policy;
+  const texts = laid_over(retry_texts(rule?.type === 'disabled' ? {} : rule), retry_texts(data.declared));
   return data.declared.type === 'disabled' ? { ...texts, min: undefined, delays: undefined, type: undefined } : texts;
 }
 
@@ -57,7 +58,7 @@ const Value = ({ of, name }) => {
 
 /** A table of where each of `keys` comes from. */
 export function Settings({ label: title, data, keys }) {
-  const layers = [['Rule', data.rule], ['Declared', data.declared], ['Override', data.override]].filter(([, values]) => has_values(values));
+  const layers = [['Rule', data.rule], ['Policy', data.policy], ['Declared', data.declared], ['Override', data.override]].filter(([, values]) => has_values(values));
   return html`
     <div class="table-frame" tabindex="0" role="region" aria-label=${title}>
       <table class="rows">
@@ -118,10 +119,11 @@ export function QueueRetry({ vhost, name, q, changed }) {
               <${RetriesOff} data=${data} waiting=${q.messages_waiting} /><//>`}
           ${[data.effective, data.declared, data.override].some(has_values) && html`<${Panel} title="Settings" tools=${tools}>
             ${data.rule && html`<p>The retry rule <${RuleLink} name=${data.rule.name} /> covers this queue.</p>`}
+            ${data.policy && html`<p>The policy <${Name} to=${link(['policies'])}>${data.policy.name}<//> decides the retries of this queue.</p>`}
             ${data.sources.dead_letter_queue === 'rule' && data.dead_letter_rule !== data.rule?.name
               && html`<p>Its dead-letter queue comes from the rule <${RuleLink} name=${data.dead_letter_rule} />.</p>`}
             <${Settings} label="Retry settings" data=${data} keys=${[...RETRY_KEYS, DEAD_LETTER_KEY]} />
-            <p class="quiet">The override takes precedence over the declared arguments, and those over a retry rule. An override survives
+            <p class="quiet">The override takes precedence over the declared arguments, and those over a policy or a retry rule. An override survives
               restarts, and clients keep declaring the queue with its original arguments.</p>
           <//>`}
         </div>`;
