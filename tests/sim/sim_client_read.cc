@@ -162,8 +162,9 @@ void SimClient::on_delivery(const Incoming& in, bool got, bool ahead) {
                      model_.queues()[copy.queue].published;
   if (fresh && !got && view) {
     // Of one publisher and one priority: in the order of publishing.
-    std::string key = consumer + " " + std::string(view->message_id.value_or("")) + " " +
-                      std::to_string(view->priority.value_or(0));
+    std::string key =
+        consumer + " " + std::string(view->message_id.value_or("")) + " " +
+        std::to_string(view->priority.value_or(model_.queues()[copy.queue].quorum ? 4 : 0));
     auto& last = last_fresh_[key];
     if (copy.number < last.first) {
       model_.fault(who() + " got " + std::to_string(copy.number) + " after " +
