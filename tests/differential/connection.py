@@ -21,6 +21,7 @@ class Address:
     user: str = "guest"
     password: str = "guest"
     vhost: str = "/"
+    http: int = 0   # the port of the management API, if it is known
 
 
 def encode_properties(properties: Table) -> bytes:
@@ -56,7 +57,8 @@ class Connection(Wire):
     """Once it is open, `poll` returns triples of a channel, an event and the properties of a message."""
 
     def __init__(self, address: Address) -> None:
-        self.is_open, self.product = False, ""
+        self.is_open = False
+        self.server: Table = {}
         super().__init__(address.port, address.host, DEADLINE_S, vhost=address.vhost, user=address.user,
                          password=address.password, capabilities=["consumer_cancel_notify", "basic.nack"])
         self.is_open = True
@@ -64,7 +66,7 @@ class Connection(Wire):
     def _frame(self, kind: int, ch: int, p: bytes) -> Any:
         event = super()._frame(kind, ch, p)
         if not self.is_open and p[:4] == struct.pack(">HH", 10, 10):
-            self.product = untable(p, 6)[0].get("product", "")
+            self.server = untable(p, 6)[0]
         if event is None or not self.is_open:
             return event
         return ch, event, decode_properties(self.last_header) if isinstance(event, (Delivery, Returned)) else {}

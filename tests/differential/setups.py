@@ -16,14 +16,16 @@ from .connection import Address
 
 HELP = """A set-up is one of these:
   rabbitmq                             a RabbitMQ of its own, which `tools/setup clients` installs
+  'rabbitmq PATH'                      another version, by its rabbitmq-server or a Debian root that has it
   'tarrymq --workers 2'                the built broker with these flags
   'old/tarrymq --workers 1'            another build
   "tarrymq + protect '.*'"             the broker after one or more commands of tarrymqctl
-  amqp://guest:guest@127.0.0.1:5672/   a running broker"""
+  amqp://guest:guest@127.0.0.1:5672/   a running broker; add ?http=15672 for programs with policies"""
 # A comparison makes thousands of connections and queues, and nobody reads their statistics.
 RABBITMQ_SETTINGS = """log.connection.level = none
 management_agent.disable_metrics_collector = true
 raft.wal_max_size_bytes = 64000000
+deprecated_features.permit.global_qos = true
 """
 
 
@@ -36,7 +38,8 @@ class SetUp:
 def address_of(url: str) -> Address:
     parts, decode = urllib.parse.urlsplit(url), urllib.parse.unquote
     return Address(parts.hostname or "127.0.0.1", parts.port or 5672, decode(parts.username or "guest"),
-                   decode(parts.password or "guest"), decode(parts.path[1:]) or "/")
+                   decode(parts.password or "guest"), decode(parts.path[1:]) or "/",
+                   int(dict(urllib.parse.parse_qsl(parts.query)).get("http", 0)))
 
 
 def memory_folder() -> str | None:
@@ -59,9 +62,11 @@ def started(text: str) -> Iterator[SetUp]:
     if text.startswith("amqp://"):
         address = address_of(text)
         yield SetUp(f"{address.host}:{address.port}", address)
-    elif text == "rabbitmq":
-        with RabbitMQ(settings=RABBITMQ_SETTINGS, parent=memory_folder()) as rabbitmq:
-            yield SetUp(text, address_of(rabbitmq.url))
+    elif text.partition(" ")[0] == "rabbitmq":
+        program = text.partition(" ")[2].strip()
+        check(not program or os.path.exists(program), f"there is no program '{program}'. {HELP}")
+        with RabbitMQ(settings=RABBITMQ_SETTINGS, parent=memory_folder(), program=program) as rabbitmq:
+            yield SetUp(text, address_of(f"{rabbitmq.url}?http={rabbitmq.http}"))
     else:
         commands: list[list[str]] = [[]]
         for word in shlex.split(text):
@@ -76,5 +81,5 @@ def started(text: str) -> Iterator[SetUp]:
               Broker(folder, *flags, program=os.path.abspath(program)) as broker):
             for command in commands[1:]:
                 prepare(broker, command)
-            yield SetUp(text, address_of(broker.url))
+            yield SetUp(text, address_of(f"{broker.url}?http={broker.http}"))
             check(broker.stop() == 0, f"{text} did not stop cleanly: {broker.log_end()}")
