@@ -1,7 +1,8 @@
 """Plays AMQP programs on TarryMQ and on a real RabbitMQ, and compares what the clients see.
 
 Run it with `tools/test conformance/protocol/random_programs.py`. docs/internals/comparison.md says more.
-TARRY_TEST_SEED and TARRY_TEST_PROGRAMS choose the random programs.
+TARRY_TEST_SEED and TARRY_TEST_PROGRAMS choose the random programs. With a RabbitMQ older than 4.3 they have no quorum
+queues, and recorded_programs.py tests those.
 """
 import pytest
 from differential import campaign
@@ -43,9 +44,9 @@ def test_random_programs_show_only_known_differences(rabbitmq, workers):
     assert sum(len(result.outcome.played) for result in results) > 25 * count, campaign.summary(results)
 
 
-@pytest.mark.parametrize("known", KNOWN, ids=lambda known: known.name)
+@pytest.mark.parametrize("known", [one for one in KNOWN if not one.has_quorum_queue()], ids=lambda known: known.name)
 def test_the_example_of_a_known_difference(referee, known):
-    others = [one for one in KNOWN if one.normalises and one is not known]
+    others = known.others()
     outcome = referee.play(known.example, DEADLINE_S, known=[known, *others])
     assert not outcome.mismatch, campaign.describe(outcome, referee.names)
     if known.reorders and not known.explains or known.leaves_out:

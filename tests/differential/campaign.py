@@ -5,17 +5,19 @@ import functools
 import multiprocessing
 import signal
 import textwrap
+from pathlib import Path
 from typing import Collection, Iterator, Sequence
 
 from harness.process import end_with_parent
 
-from . import rules
+from . import recording, rules
 from .draw import draw
-from .known import Known
+from .known import KNOWN, Known
+from .programs import PROGRAMS
 from .referee import PATIENCE_S, Outcome, Referee
 from .setups import SetUp
 from .shrink import shrink
-from .steps import as_text
+from .steps import Step, as_text
 
 BATCH = 10
 # A refusal closes the channel, and what that held returns to its queues although the program has drawn no failure.
@@ -34,9 +36,18 @@ class Plan:
     shrink_s: float = 60
     looks: int = 2
     kinds: bool = False
+    having: Collection[str] = ()
+    records: bool = False
+
+    @functools.cached_property
+    def lacking(self) -> list[str]:
+        return list(dict.fromkeys([*self.first.lacks(), *self.second.lacks()]))
+
+    def program(self, seed: int) -> list[Step]:
+        return draw(seed, [*self.without, *self.lacking], self.kinds, self.having)
 
     def referee(self) -> Referee:
-        referee = Referee(self.first, self.second, looks=self.looks)
+        referee = (recording.Recorder if self.records else Referee)(self.first, self.second, looks=self.looks)
         if "failures" in self.without:
             referee.known += [ACCIDENT, LAST_PLACE]
         return referee
@@ -56,7 +67,7 @@ def describe(outcome: Outcome, names: tuple[str, str]) -> str:
 
 
 def play_seed(plan: Plan, referee: Referee, seed: int) -> Result:
-    outcome = referee.play(draw(seed, plan.without, plan.kinds), plan.patience_s)
+    outcome = referee.play(plan.program(seed), plan.patience_s)
     if not outcome.mismatch:
         return Result(seed, outcome)
     shortest = shrink(referee, outcome, plan.shrink_s, plan.patience_s) if plan.shrink_s else outcome
@@ -83,6 +94,19 @@ def play_seeds(plan: Plan, seeds: Sequence[int], jobs: int) -> Iterator[Result]:
             yield from results
 
 
+def record(plan: Plan, results: Sequence[Result], path: Path) -> None:
+    """Saves the answers to the seeds, to the handwritten programs and to the examples of the known differences."""
+    outcomes = {f"seed {result.seed}": result.outcome for result in sorted(results, key=lambda result: result.seed)}
+    with plan.referee() as referee:
+        for name, program in PROGRAMS.items():
+            outcomes[f"program {name}"] = referee.play(program, plan.patience_s)
+        for known in KNOWN:
+            outcomes[f"example {known.name}"] = referee.play(
+                known.example, plan.patience_s, known=[known] * known.hangs + known.others())
+    recording.save(path, plan.first.rabbitmq_version(),
+                   {name: recording.Recording(one.played, one.answers) for name, one in outcomes.items()})
+
+
 def summary(results: Sequence[Result]) -> str:
     """It shows how much the known differences have cost, because a rule that is too wide hides faults."""
     def listed(names: Iterator[str]) -> str:
@@ -91,7 +115,10 @@ def summary(results: Sequence[Result]) -> str:
 
     outcomes = [result.outcome for result in results]
     failed = sum(bool(result.finding) for result in results)
+    drawn = sum("delayed-retry-type" in as_text(one.played) for one in outcomes)
     return (f"{len(results) - failed} seeds passed and {failed} failed, with {sum(len(one.played) for one in outcomes)}"
             f" steps and {sum(one.deliveries for one in outcomes)} deliveries.\n"
+            f"{drawn} programs had retries. In {sum(one.delayed > 0 for one in outcomes)} of them a message was"
+            f" delayed, {sum(one.delayed for one in outcomes)} times in all.\n"
             f"Programs that a known difference has ended: {listed(one.ended_by for one in outcomes)}\n"
             f"Steps that were left out: {listed(name for one in outcomes for name in one.left_out)}")

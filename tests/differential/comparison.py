@@ -62,7 +62,8 @@ def test_every_step_and_argument_is_drawn():
              "'drop-head'", "'reject-publish'", "'reject-publish-dlx'", "'x-message-ttl': 0", "expiration='0'",
              "x-max-priority", "x-dead-letter-routing-key", "'CC'", "'BCC'", "'tx'", "'confirm'", "count=8",
              "x-single-active-consumer", "'quorum'", "x-delivery-limit", "alternate-exchange", "'direct'", "'topic'",
-             "kind='headers'"]
+             "kind='headers'", "'x-delayed-retry-type': 'all'", "'delayed-retry-type': 'failed'", "'returned'",
+             "'disabled'", "'delayed-retry-max'", "'delivery-limit'", "'max-length'", "operator=True"]
     assert [word for word in words if word not in text] == []
 
 

@@ -8,7 +8,7 @@ import random
 from typing import Callable, Collection
 
 from .steps import (CHANNELS, EXCHANGES, QUEUES, Bind, Cancel, Close, Commit, Consume, Delete, Drain, Exchange, Get,
-                    Prefetch, Publish, Purge, Queue, Recover, Rollback, Select, Settle, Step, Table)
+                    Policy, Prefetch, Publish, Purge, Queue, Recover, Rollback, Select, Settle, Step, Table)
 
 # The share of the programs that have each feature
 FEATURES = {
@@ -16,24 +16,37 @@ FEATURES = {
     "cc": 0.35, "transactions": 0.3, "confirms": 0.5, "bursts": 0.5, "single-active": 0.25, "rivals": 0.4,
     "quorum": 0.3, "routing": 0.4, "deletions": 0.2,
     "failures": 0.85,   # Without it, every delivery is acknowledged, and none returns to its queue.
+    "retries": 0.25, "policies": 0.6,
 }
+# A feature is off without those that it needs. Retries turn quorum queues on.
+NEEDS = {"retries": {"quorum", "failures"}, "policies": {"quorum", "failures"}}
 KEYS = ("red", "green", "red.green", "red.green.blue", "red..blue", "")
 PATTERNS = ("#", "*", "red.*", "red.#", "#.blue", "*.*", "*.green.#", "#.*.#")
 LENGTH = 40
 NEVER_MS = 3_600_000
+# RabbitMQ's quorum queues count properties toward a limit in bytes. With bodies of this size, those never decide.
+BLOCK = 10_000
+RETRY_TYPES = ("all", "all", "all", "failed", "failed", "returned", "returned", "disabled")
+# Pairs of a minimum and a maximum. A delay either ends within its step or outlasts the program.
+DELAYS_MS = ((1, None), (3, 3), (2, 5), (1, NEVER_MS), (NEVER_MS, None), (NEVER_MS, NEVER_MS), (NEVER_MS, 2 * NEVER_MS))
 
 
 class Author:
-    def __init__(self, seed: int, without: Collection[str], kinds: bool) -> None:
+    def __init__(self, seed: int, without: Collection[str], kinds: bool, having: Collection[str]) -> None:
         self.kinds = kinds
         self.dice = random.Random(seed)
-        self.features = {name for name, share in FEATURES.items() if self.chance(share)} - set(without)
+        features = {name for name, share in FEATURES.items() if self.chance(share)}.union(having)
+        if "retries" in features and "retries" not in without:
+            features |= NEEDS["retries"]
+        features -= set(without)
+        self.features = {name for name in features if NEEDS.get(name, set()) <= features}
         self.queues = QUEUES[:self.dice.choice((2, 2, 3) if "dead-letters" in self.features else (1, 1, 2, 3))]
         self.exchanges = {name: self.dice.choice(("direct", "fanout", "topic", "headers"))
                           for name in EXCHANGES[:self.dice.randint(2, 3) if "routing" in self.features else 1]}
         self.channels = self.dice.sample(CHANNELS, self.dice.choice((2, 3, 3)))
         self.modes = {channel: "tx" if self.uses("transactions") else "confirm" if self.uses("confirms", 0.8) else ""
                       for channel in self.channels}
+        self.is_heavy = "limits" in self.features and self.uses("quorum", 0.4)
         self.readers: list[int] = []   # The channels that have asked for messages, which are worth a settlement
         self.consumed: set[str] = set()
         self.program: list[Step] = []
@@ -45,7 +58,7 @@ class Author:
         return feature in self.features and self.chance(share)
 
     def any_queue(self) -> str:
-        return self.dice.choice(self.queues + self.queues[:1])
+        return self.dice.choice(self.queues + self.queues[:1] * (3 if "retries" in self.features else 1))
 
     def any_exchange(self) -> str:
         return self.dice.choice(list(self.exchanges))
@@ -62,19 +75,49 @@ class Author:
     def labels(self) -> Table:
         return {name: self.dice.choice((7, "seven")) for name in ("size", "shape", "x-mark") if self.chance(0.4)}
 
+    def retries(self) -> Table:
+        low, high = self.dice.choice(DELAYS_MS)
+        keys = {"type": self.dice.choice(RETRY_TYPES), "min": low, "max": high}
+        return {"delayed-retry-" + key: value for key, value in keys.items() if value}
+
+    def delivery_limit(self) -> int:
+        return self.dice.choice((-1, 0, 1, 1, 2, 2, 4))
+
+    def byte_limit(self) -> int:
+        if self.is_heavy:
+            return self.dice.choice((1, 2, 3, 4, 6)) * BLOCK - 1
+        return self.dice.choice((0, 4, 8, 13, 20)) * (25 if self.kinds else 1)
+
+    def policy(self, queue: str = "") -> list[Step]:
+        operator = self.chance(0.3)
+        definition = self.retries() if self.uses("retries", 0.8) else {}
+        if definition.get("delayed-retry-type", "disabled") != "disabled" and self.chance(0.05):   # It is refused.
+            definition["delayed-retry-min"], definition["delayed-retry-max"] = 9, 8
+            if self.chance(0.5):
+                del definition["delayed-retry-min"]
+        if self.chance(0.25):
+            definition["delivery-limit"] = self.delivery_limit()
+        if self.uses("limits", 0.3):
+            definition |= ({"max-length-bytes": self.byte_limit()} if self.is_heavy
+                           else {"max-length": self.dice.choice((1, 2, 3, 5))})
+        return [Policy(queue or self.any_queue(), definition, operator)]
+
     def queue(self, name: str) -> Queue:
         arguments: Table = {}
-        if quorum := self.uses("quorum", 0.7):
+        if quorum := self.uses("quorum", 1 if "retries" in self.features and name == QUEUES[0] else 0.7):
             arguments["x-queue-type"] = "quorum"
-            if self.chance(0.5):
-                arguments["x-delivery-limit"] = self.dice.randrange(3)
+            if self.chance(0.4):
+                arguments["x-delivery-limit"] = self.delivery_limit()
+            if self.uses("retries", 0.25 if "policies" in self.features else 1 if name == QUEUES[0] else 0.6):
+                arguments |= {"x-" + key: value for key, value in self.retries().items()}
         elif self.uses("priorities", 0.7):
             arguments["x-max-priority"] = self.dice.choice((1, 2, 5))
         if self.uses("limits", 0.6):
-            if self.chance(0.7):
+            counts_bytes = self.is_heavy or not quorum
+            if not counts_bytes or self.chance(0.3 if self.is_heavy else 0.7):
                 arguments["x-max-length"] = self.dice.choice((0, 1, 1, 2, 3, 5))
-            if "x-max-length" not in arguments or self.chance(0.15):
-                arguments["x-max-length-bytes"] = self.dice.choice((0, 4, 8, 13, 20)) * (25 if self.kinds else 1)
+            if counts_bytes and ("x-max-length" not in arguments or self.chance(0.15)):
+                arguments["x-max-length-bytes"] = self.byte_limit()
             if mode := self.dice.choice(("", "drop-head", "reject-publish", "" if quorum else "reject-publish-dlx")):
                 arguments["x-overflow"] = mode
         if self.uses("ttl", 0.4):
@@ -115,13 +158,15 @@ class Author:
         for name in ("CC", "BCC"):
             if self.uses("cc"):
                 headers[name] = [self.any_key(exchange if self.chance(0.7) else self.dice.choice(("", "x0")))]
+        priorities = (0, 1, 2, 5, 255) + (4, 31, 32) * ("quorum" in self.features)
         return self.perhaps_committed(Publish(
             self.any_key(exchange), f"m{len(self.program):02}" + "_" * self.dice.choice((0, 0, 1, 3)), exchange,
             count=self.dice.randint(2, 8) if self.uses("bursts", 0.4) else 1, headers=headers,
-            priority=self.dice.choice((0, 1, 2, 5, 255)) if self.uses("priorities", 0.8) else None,
+            priority=self.dice.choice(priorities) if self.uses("priorities", 0.8) else None,
             expiration=str(self.dice.choice((0, 0, NEVER_MS))) if self.uses("ttl", 0.3) else None,
             persistent=self.chance(0.3), mandatory=self.chance(0.3), channel=self.any_channel(),
-            kind=self.dice.choice(("add", "add", "pay", "ship", "")) if self.kinds else ""))
+            kind=self.dice.choice(("add", "add", "pay", "ship", "")) if self.kinds else "",
+            size=self.dice.choice((1, 1, 2)) * BLOCK if self.is_heavy else 0))
 
     def perhaps_committed(self, step: Step) -> list[Step]:
         commits = self.modes[step.channel] == "tx" and self.chance(0.4)
@@ -141,9 +186,10 @@ class Author:
         return [Get(self.any_queue(), no_ack=self.chance(0.2), channel=channel)]
 
     def settle(self) -> list[Step]:
-        how = self.dice.choice(("nack", "reject")) if self.uses("failures", 0.6) else "ack"
+        failing, requeuing = (0.8, 0.8) if "retries" in self.features else (0.6, 0.5)
+        how = self.dice.choice(("nack", "reject")) if self.uses("failures", failing) else "ack"
         return self.perhaps_committed(Settle(
-            how, self.dice.randrange(4), requeue=how != "ack" and self.chance(0.5),
+            how, self.dice.randrange(4), requeue=how != "ack" and self.chance(requeuing),
             multiple=how != "reject" and self.chance(0.35), channel=self.any_reader()))
 
     def prefetch(self) -> list[Step]:
@@ -175,21 +221,29 @@ class Author:
 
     def write(self) -> list[Step]:
         self.program += [*map(self.exchange, self.exchanges), *map(self.queue, self.queues)]
+        if "policies" in self.features:   # It comes before or after its queue.
+            place = self.dice.choice((0, len(self.program)))
+            self.program[place:place] = self.policy(QUEUES[0])
         self.program += [self.binding() for _ in range(2 * len(self.exchanges))]
         for channel in self.channels:
             self.program += self.open(channel)
-        if self.chance(0.5):
+        if self.chance(0.8 if "retries" in self.features else 0.5):
             self.program += self.consume()
         weights: dict[Callable[[], list[Step]], int] = {
             self.publish: 32, self.settle: 26, self.get: 10, self.consume: 9, self.leave: 6, self.end_transaction: 6,
-            self.prefetch: 3, self.rearrange: 9 if "deletions" in self.features else 4}
-        end = len(self.program) + LENGTH
+            self.prefetch: 3, self.rearrange: 9 if "deletions" in self.features else 4,
+            self.policy: 6 * ("policies" in self.features)}
+        if "retries" in self.features:   # A message must come and go several times for its counts to matter.
+            weights |= {self.settle: 48, self.get: 16}
+        end = len(self.program) + LENGTH * (3 if "retries" in self.features else 2) // 2
         while len(self.program) < end:
             self.program += self.dice.choices(list(weights), list(weights.values()))[0]()
         if "failures" in self.features:
             self.program += [Close(channel=channel) for channel in self.channels]
-        return self.program + [Drain(queue) for queue in self.queues]
+        self.program += map(Drain, self.queues)
+        # Only a purge tells how many messages still wait.
+        return self.program + [Purge(queue) for queue in self.queues if "retries" in self.features]
 
 
-def draw(seed: int, without: Collection[str] = (), kinds: bool = False) -> list[Step]:
-    return Author(seed, without, kinds).write()
+def draw(seed: int, without: Collection[str] = (), kinds: bool = False, having: Collection[str] = ()) -> list[Step]:
+    return Author(seed, without, kinds, having).write()

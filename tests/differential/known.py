@@ -1,13 +1,13 @@
-"""The harmless differences between TarryMQ and RabbitMQ 4.2. docs/reference/compatibility.md has a row for each."""
+"""The harmless differences between TarryMQ and RabbitMQ 4.3. docs/reference/compatibility.md has a row for each."""
 import dataclasses
 from typing import Callable, Iterable
 
-from . import rules
+from . import retry_rules, rules
 from .mismatch import Mismatch
 from .player import Source
 from .situation import Situation
-from .steps import (Bind, Cancel, Close, Commit, Consume, Delete, Exchange, Get, Prefetch, Publish, Queue, Select,
-                    Settle, Step, Table)
+from .steps import (Bind, Cancel, Close, Commit, Consume, Delete, Exchange, Get, Policy, Prefetch, Publish, Queue,
+                    Select, Settle, Step, Table)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -27,6 +27,15 @@ class Known:
     ends: Callable[[Situation], bool] | None = None
     # One broker may give different results, so the rules also apply between two of a kind.
     is_race: bool = False
+    # RabbitMQ never recovers from the step that the rule leaves out, so it must not get the whole example.
+    hangs: bool = False
+
+    def others(self) -> list["Known"]:
+        """Returns the entries that the example needs beside this one, which only rewrite events."""
+        return [one for one in KNOWN if one.normalises and one is not self]
+
+    def has_quorum_queue(self) -> bool:
+        return any(isinstance(step, Queue) and QUORUM.items() <= step.arguments.items() for step in self.example)
 
 
 QUORUM: Table = {"x-queue-type": "quorum"}
@@ -34,10 +43,20 @@ ACTIVE: Table = {"x-single-active-consumer": True}
 REFUSING: Table = {"x-overflow": "reject-publish"}
 A, B, C = (Publish("q0", body) for body in "abc")
 GET, CONSUME, REJECT, REQUEUE = Get("q0"), Consume("q0", "c"), Settle("reject"), Settle("reject", requeue=True)
+NACK = Settle("nack", requeue=True)
+HOUR_MS = 3_600_000
 
 
 def letters_to(queue: str) -> Table:
     return {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": queue}
+
+
+def retry_keys(kind: str, low: int, high: int = 0) -> Table:
+    return {"delayed-retry-type": kind, "delayed-retry-min": low, **({"delayed-retry-max": high} if high else {})}
+
+
+def retrying(kind: str, low: int, high: int = 0) -> Table:
+    return QUORUM | {"x-" + key: value for key, value in retry_keys(kind, low, high).items()}
 
 
 KNOWN = [
@@ -117,8 +136,10 @@ KNOWN = [
           explains=rules.is_overshoot),
     Known("quorum-returns", [Queue("q0", QUORUM), A, B, GET, GET, Settle("reject", 1, requeue=True), REQUEUE, GET],
           reorders=rules.quorum_queues_with_returns),
-    Known("quorum-priority", [Queue("q0", QUORUM), A, B, GET, Publish("q0", "c", count=2, priority=5), CONSUME],
-          reorders=rules.quorum_queues_with_priorities),
+    Known("quorum-victim", [Queue("q0", {**QUORUM, "x-max-length": 1}), A, Publish("q0", "b", priority=5), GET],
+          reorders=retry_rules.full_quorum_queues),
+    Known("quorum-bytes", [Queue("q0", {**QUORUM, "x-max-length-bytes": 4}), A, B],
+          explains=retry_rules.is_limit_reached_by_properties),
     Known("quorum-no-ack",
           [Queue("q0", QUORUM), Prefetch(1), Consume("q0", "c", no_ack=True), Consume("q0", "d", priority=-1),
            Consume("q0", "e", priority=1, channel=2), A, B, Close(channel=2)],
@@ -139,4 +160,17 @@ KNOWN = [
           leaves_out=rules.limits_channel_of_quorum),
     Known("quorum-delete", [Queue("q0", QUORUM), Delete("q0", if_empty=True)],
           leaves_out=rules.deletes_quorum_conditionally),
+
+    # Delivery limits and retries of quorum queues
+    Known("stated-limit", [Queue("q0", {**QUORUM, "x-delivery-limit": 0}), A, GET, NACK],
+          leaves_out=retry_rules.spends_limit_on_nacks, ends=retry_rules.has_spent_limit_on_nacks),
+    Known("default-limit", [Queue("q0", QUORUM), A, CONSUME, *[REQUEUE] * 21],
+          explains=retry_rules.is_kept_without_limit),
+    Known("retry-growth", [Queue("q0", retrying("all", 300)), A, CONSUME, REQUEUE, Settle("reject", 0, True, delay_ms=600)],
+          explains=retry_rules.is_longer_without_maximum),
+    Known("retry-precedence",
+          [Queue("q0", retrying("all", HOUR_MS)), Policy("q0", retry_keys("all", 1)), A, GET, REQUEUE],
+          leaves_out=retry_rules.requeues_under_contested_settings, ends=retry_rules.has_requeued_under_contest),
+    Known("retry-overflow", [Queue("q0", {**retrying("all", HOUR_MS), "x-max-length": 1}), CONSUME, A, B, REQUEUE, REQUEUE],
+          leaves_out=retry_rules.overfills_with_retries, hangs=True),
 ]

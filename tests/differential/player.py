@@ -2,8 +2,9 @@
 import collections
 import dataclasses
 import struct
+import time
 import uuid
-from typing import Any, Iterator, NamedTuple
+from typing import Any, Callable, Iterator, NamedTuple
 
 from harness.client import exchange_declare, queue_declare
 from harness.wire import Closed, Confirm, Delivery, Gone, Returned, short, table
@@ -29,10 +30,14 @@ class Source(NamedTuple):
 View = dict[Source, list[Table]]
 
 
-class Held(NamedTuple):
+@dataclasses.dataclass(frozen=True, order=True)
+class Held:
     queue: str
     body: str
     consumer: str   # It is empty after basic.get.
+    # How often the queue has taken the message back, and how many of those were failures
+    requeues: int = dataclasses.field(default=0, compare=False)
+    failures: int = dataclasses.field(default=0, compare=False)
 
 
 @dataclasses.dataclass
@@ -69,6 +74,7 @@ class Effects:
     published: list[steps.Publish] = dataclasses.field(default_factory=list)
     acked: list[Held] = dataclasses.field(default_factory=list)
     requeued: list[Held] = dataclasses.field(default_factory=list)
+    failed: list[Held] = dataclasses.field(default_factory=list)   # the requeued ones that count as failures
     rejected: list[Held] = dataclasses.field(default_factory=list)
     closed: list[Channel] = dataclasses.field(default_factory=list)
     has_committed_settlements: bool = False
@@ -78,6 +84,21 @@ class Effects:
 
     def add(self, step: steps.Settle, covered: dict[int, Held]) -> None:
         (self.acked if step.how == "ack" else self.requeued if step.requeue else self.rejected).extend(covered.values())
+        if step.requeue and step.how == "reject":
+            self.failed += covered.values()
+
+    def lose(self, channel: Channel) -> None:
+        self.requeued += channel.unsettled()
+        self.failed += channel.unsettled()
+        self.closed.append(channel)
+
+    def requeues(self) -> list[tuple[Held, bool]]:
+        """Returns each requeued message, and whether it has failed."""
+        return [(one, any(one is other for other in self.failed)) for one in self.requeued]
+
+
+def body_of(event: Delivery | Returned) -> str:
+    return str(event.body.decode().rstrip())
 
 
 class Player:
@@ -86,10 +107,12 @@ class Player:
     def __init__(self, observer: Observer, swapped: bool = False) -> None:
         """A broker deals connections to its workers in rotation, so `swapped` gives each the other one's worker."""
         self.observer, self.prefix = observer, f"p{uuid.uuid4().hex[:12]}-"
+        self.is_rabbitmq = observer.is_rabbitmq
         self.connections = [Connection(observer.address), Connection(observer.address)][::-1 if swapped else 1]
         self.channels: dict[int, Channel] = {}
         self.queues: dict[str, Table] = {}   # the arguments of those that exist
         self.declared: dict[str, Step] = {}
+        self.policies: dict[tuple[str, bool], Table] = {}   # by the queue, and whether it is an operator's
         self.subscribed: dict[str, steps.Consume] = {}
         self.ready: dict[str, int] = {}
         self.effects = Effects({})
@@ -100,6 +123,9 @@ class Player:
         """Counts the messages that have come from this queue in the present step."""
         return sum("body" in event for source, events in self.seen.items() if source.queue == queue for event in events)
 
+    def can_play(self, step: Step) -> bool:
+        return True
+
     def play(self, step: Step) -> None:
         self.seen.clear()
         self.effects = Effects(dict(self.ready))
@@ -107,6 +133,13 @@ class Player:
             self.channels[step.channel] = Channel()
             self.call(step.channel, 20, 10, short(""))
         getattr(self, "play_" + type(step).__name__.lower())(step, self.channels[step.channel])
+
+    def await_rest(self, disk: bool, delay_ms: int) -> None:
+        if disk:
+            self.observer.await_disk()
+        if delay_ms:
+            self.look()   # The delays begin when the queues have taken the messages back.
+            self.observer.await_retries(delay_ms)
 
     def look(self) -> View:
         """Returns all that the present step has led to so far."""
@@ -130,6 +163,9 @@ class Player:
         try:
             self.observer.delete(*([self.prefix + name for name in names if name in self.declared]
                                    for names in (QUEUES, EXCHANGES)))
+            for (queue, operator), definition in self.policies.items():
+                if definition:
+                    self.observer.set_policy(self.named(queue), {}, operator)
         finally:
             for connection in self.connections:
                 connection.close()
@@ -159,6 +195,11 @@ class Player:
         else:
             self.ask(step, 40, 20, self.names(step.name) + bytes([step.if_unused]))
 
+    def play_policy(self, step: steps.Policy, _: Channel) -> None:
+        if accepted := self.observer.set_policy(self.named(step.queue), self.named(step.definition), step.operator):
+            self.policies[step.queue, step.operator] = step.definition
+        self.seen[Source("answer", "over HTTP")].append({"accepted": accepted})
+
     def play_purge(self, step: steps.Purge, _: Channel) -> None:
         self.ask(step, 50, 30, self.names(step.queue) + b"\0", counts=True)
 
@@ -172,7 +213,7 @@ class Player:
                 channel.published += 1
                 channel.unconfirmed[channel.published] = body
             self.connection(step.channel).add_message(step.channel, self.named(step.exchange), self.named(step.key),
-                                                      body.encode(), properties, step.mandatory)
+                                                      body.ljust(step.size).encode(), properties, step.mandatory)
         self.call(step.channel, *PING)
 
     def play_prefetch(self, step: steps.Prefetch, channel: Channel) -> None:
@@ -184,8 +225,10 @@ class Player:
 
     def play_consume(self, step: steps.Consume, channel: Channel) -> None:
         channel.consumers[step.tag] = self.subscribed[step.tag] = step
+        began = time.monotonic()
         self.ask(step, 60, 20, self.names(step.queue, step.tag) + bytes([step.no_ack << 1 | step.exclusive << 2])
                  + table({"x-priority": step.priority} if step.priority else {}))
+        self.await_event(step, began, step.timeout_ms, lambda: step.tag not in channel.consumers)
 
     def play_cancel(self, step: steps.Cancel, channel: Channel) -> None:
         tag = channel.picked_by(step).tag
@@ -211,8 +254,10 @@ class Player:
             self.effects.add(step, covered)
         method, flags = {"ack": (80, int(step.multiple)), "nack": (120, step.multiple | step.requeue << 1),
                          "reject": (90, int(step.requeue))}[step.how]
+        began, kept = time.monotonic(), len(channel.held)
         self.connection(step.channel).method(step.channel, 60, method, struct.pack(">QB", max(covered), flags), False)
         self.call(step.channel, *PING)
+        self.await_event(step, began, step.delay_ms, lambda: len(channel.held) > kept)
 
     def play_recover(self, step: steps.Recover, channel: Channel) -> None:
         self.effects.requeued += channel.held.values()
@@ -266,8 +311,14 @@ class Player:
 
     def forget(self, number: int) -> None:
         if channel := self.channels.pop(number, None):
-            self.effects.requeued += channel.unsettled()
-            self.effects.closed.append(channel)
+            self.effects.lose(channel)
+
+    def await_event(self, step: Step, began: float, least_ms: int, has_come: Callable[[], bool]) -> None:
+        """A slow machine can only make the event later. The brokers round their times to milliseconds."""
+        if least_ms:
+            while step.channel in self.channels and not has_come():
+                list(self.take(self.connection(step.channel)))
+            self.note("answer", step.channel, {"early": (time.monotonic() - began) * 1000 < least_ms - 2})
 
     def ask(self, step: Step, kind: int, method: int, arguments: bytes, counts: bool = False) -> bool:
         """Notes the answer. Returns False if the broker closes the channel instead."""
@@ -305,7 +356,7 @@ class Player:
                 if not event.consumer:
                     yield event
             elif isinstance(event, Returned):
-                self.note("return", number, self.shown({"body": event.body.decode(), "code": event.code, **properties}))
+                self.note("return", number, self.shown({"body": body_of(event), "code": event.code, **properties}))
             elif isinstance(event, Confirm):
                 self.take_confirm(number, channel, event)
             elif (event.cls, event.mid) == (60, 30):
@@ -317,10 +368,11 @@ class Player:
     def take_delivery(self, channel: Channel, event: Delivery, properties: Table) -> None:
         reader: steps.Consume | steps.Get = channel.consumers[event.consumer] if event.consumer else self.getting
         if not reader.no_ack:
-            channel.held[event.tag] = Held(reader.queue, event.body.decode(), event.consumer)
+            channel.held[event.tag] = Held(reader.queue, body_of(event), event.consumer,
+                                           properties.get("x-acquired-count", 0), properties.get("x-delivery-count", 0))
         source = ("consumer", event.consumer) if event.consumer else ("get", f"from {reader.queue}")
         self.seen[Source(*source, reader.queue)].append(self.shown({
-            "body": event.body.decode(), "exchange": event.exchange, "key": event.key,
+            "body": body_of(event), "exchange": event.exchange, "key": event.key,
             "redelivered": event.redelivered, **properties}))
 
     def take_confirm(self, number: int, channel: Channel, event: Confirm) -> None:

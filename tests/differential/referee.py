@@ -3,7 +3,7 @@ import contextlib
 import copy
 import dataclasses
 import time
-from typing import Iterator, Sequence
+from typing import Any, Iterator, Sequence
 
 from harness.wire import Gone
 
@@ -25,10 +25,12 @@ KNOWN_PATIENCE_S = 0.03
 class Outcome:
     played: list[Step] = dataclasses.field(default_factory=list)
     deliveries: int = 0
+    delayed: int = 0   # the requeues after which a message had to wait
     left_out: list[str] = dataclasses.field(default_factory=list)   # the known difference for each such step
     reordered_by: set[str] = dataclasses.field(default_factory=set)
     ended_by: str = ""   # a known difference after which the brokers hold different things
     mismatch: Mismatch | None = None   # an unknown one, at the last step that was played
+    answers: list[Any] = dataclasses.field(default_factory=list)   # Only a Recorder fills it.
 
 
 def makes_sense(step: Step, players: Sequence[Player]) -> bool:
@@ -38,10 +40,12 @@ def makes_sense(step: Step, players: Sequence[Player]) -> bool:
         covered = [sorted(one.covered_by(step).values()) if one and one.held else [] for one in channels]
         return bool(covered[0]) and covered[0] == covered[1]
     if isinstance(step, steps.Cancel):
-        return bool(channels[0] and channels[0].consumers)
+        return bool(channels[1] and channels[1].consumers)
     if isinstance(step, (steps.Commit, steps.Rollback)):
-        return bool(channels[0] and channels[0].mode == "tx")
-    return bool(channels[0]) or not isinstance(step, (steps.Close, steps.Recover))
+        return bool(channels[1] and channels[1].mode == "tx")
+    if isinstance(step, steps.Policy) and not step.definition:
+        return bool(players[1].policies.get((step.queue, step.operator)))
+    return bool(channels[1]) or not isinstance(step, (steps.Close, steps.Recover))
 
 
 class Referee:
@@ -50,9 +54,11 @@ class Referee:
     def __init__(self, first: SetUp, second: SetUp, *, looks: int = 2) -> None:
         """The brokers are at rest when this many looks in a row show the same."""
         self.names, self.looks = (first.name, second.name), looks
-        self.observers = Observer(first.address), Observer(second.address)
+        self.observers = [Observer(first.address), Observer(second.address)]
         mixed = self.observers[0].is_rabbitmq != self.observers[1].is_rabbitmq
         self.known = [one for one in KNOWN if mixed or one.is_race]
+        if not mixed and self.observers[0].is_rabbitmq:   # Some steps make it close the connection, or hang.
+            self.known += [Known(one.name, [], leaves_out=one.leaves_out) for one in KNOWN if not one.is_race]
 
     def __enter__(self) -> "Referee":
         return self
@@ -65,15 +71,19 @@ class Referee:
     def play(self, program: Sequence[Step], patience_s: float = PATIENCE_S, swapped: bool = False,
              known: Sequence[Known] | None = None) -> Outcome:
         """`patience_s` is how long a broker may lag behind the other. Only a program that differs takes that long."""
+        return self.judge([Player(observer, swapped) for observer in self.observers], program, patience_s, known)
+
+    def judge(self, players: Sequence[Player], program: Sequence[Step], patience_s: float,
+              known: Sequence[Known] | None) -> Outcome:
         known = self.known if known is None else known
         outcome = Outcome()
         with contextlib.ExitStack() as stack:
-            players = []
-            for observer in self.observers:
-                players.append(Player(observer, swapped))
-                stack.callback(players[-1].end)
+            for player in players:
+                stack.callback(player.end)
             situation = Situation(*players)
             for step in program:
+                if not players[0].can_play(step):
+                    break
                 if not makes_sense(step, players):
                     continue
                 situation.turn_to(step)
@@ -88,19 +98,19 @@ class Referee:
     def play_step(self, situation: Situation, known: Sequence[Known], patience_s: float, outcome: Outcome) -> bool:
         """Returns whether the program can go on."""
         lost: dict[Player, View] = {}
+        views: tuple[View, View] | None = None
 
         @contextlib.contextmanager
         def noting_loss(player: Player) -> Iterator[None]:
             try:
                 yield
             except (Gone, TimeoutError) as error:
-                lost[player] = {Source("answer", "of the connection"): [{"lost": str(error)}]}
+                lost[player] = player.seen = {Source("answer", "of the connection"): [{"lost": str(error)}]}
 
         def look(player: Player) -> View:
             if player not in lost:
                 with noting_loss(player):
-                    if waits_for_disk:
-                        player.observer.await_disk()
+                    player.await_rest(waits_for_disk, 0 if views else situation.short_delay_ms())
                     return normalised(player.look(), situation, known)
             return lost[player]
 
@@ -109,7 +119,8 @@ class Referee:
             with noting_loss(player):
                 player.play(situation.step)
         looks, waits_for_disk = 1 if situation.is_inert() else self.looks, situation.may_wait_for_disk()
-        views, alike, changed = None, 0, time.monotonic()
+        outcome.delayed += sum(situation.delay_ms(*requeue) > 0 for requeue in second.effects.requeues())
+        alike, changed = 0, time.monotonic()
         while True:
             looked = time.monotonic()
             last, views = views, (look(first), look(second))

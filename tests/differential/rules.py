@@ -134,11 +134,8 @@ def merged_queues(now: Situation) -> Iterable[str]:
 
 
 def quorum_queues_with_returns(now: Situation) -> Iterable[str]:
-    return filter(now.is_quorum, now.requeued_to())
-
-
-def quorum_queues_with_priorities(now: Situation) -> Iterable[str]:
-    return filter(now.is_quorum, now.receivers()) if now.highest_priority > 4 else []
+    return [queue for queue in filter(now.is_quorum, now.requeued_to())
+            if (bodies := now.requeued_bodies(queue, False)) and len(bodies + now.returned[queue]) > 1]
 
 
 def full_priority_queues(now: Situation) -> Iterable[str]:
@@ -272,7 +269,7 @@ def is_burst_overtaken(now: Situation, mismatch: Mismatch, queue: str) -> bool:
     """RabbitMQ's queue answers questions and settlements before publishes. While it expires a burst, it seems idle."""
     first, second = mismatch.delivered(queue)
     more, effects = set(first) ^ set(second), now.ours.effects
-    return (now.theirs.observer.is_rabbitmq and 0 < len(more) == -now.lead(queue)
+    return (now.theirs.is_rabbitmq and 0 < len(more) == -now.lead(queue)
             and not (effects.requeued or effects.ready_before.get(queue))
             and (more <= now.expiring or now.arguments(queue).get("x-message-ttl") == 0))
 

@@ -12,7 +12,7 @@ from typing import Iterator
 from harness import PROGRAM, Broker, check
 from harness.rabbitmq import RabbitMQ
 
-from .connection import Address
+from .connection import Address, Connection
 
 HELP = """A set-up is one of these:
   rabbitmq                             a RabbitMQ of its own, which `tools/setup clients` installs
@@ -33,6 +33,18 @@ deprecated_features.permit.global_qos = true
 class SetUp:
     name: str
     address: Address
+
+    def rabbitmq_version(self) -> str:
+        """It is empty for another broker."""
+        with contextlib.closing(Connection(self.address)) as connection:
+            return str(connection.server["version"]) if connection.server.get("product") == "RabbitMQ" else ""
+
+    def lacks(self) -> list[str]:
+        """Returns the features that cannot be compared. TarryMQ's quorum queues are those of RabbitMQ 4.3."""
+        numbers = [int(number) for number in self.rabbitmq_version().split(".")[:2] if number]
+        if numbers and numbers < [4, 3]:
+            return ["quorum", "retries", "policies"]
+        return [] if self.address.http else ["policies"]
 
 
 def address_of(url: str) -> Address:

@@ -28,10 +28,13 @@ def plainer_steps(step: Step) -> Iterator[Step]:
         value, default = getattr(step, field.name), default_of(field)
         if isinstance(value, dict):
             for key in value:
-                if key == "x-queue-type" and "x-delivery-limit" in value:
-                    continue   # RabbitMQ would refuse the queue, which is another difference.
-                yield dataclasses.replace(step, **{field.name: {name: value[name] for name in value if name != key}})
-        elif default is not dataclasses.MISSING and value != default:
+                # A part of the retry keys, or a classic queue with them or with a limit, is another difference.
+                if key == "x-queue-type" and value.keys() & {"x-delivery-limit", "x-delayed-retry-type"}:
+                    continue
+                ends_retries = key.endswith(("retry-type", "retry-min"))
+                rest = {name: value[name] for name in value if name != key and not (ends_retries and "retry-" in name)}
+                yield dataclasses.replace(step, **{field.name: rest})
+        elif default is not dataclasses.MISSING and value != default and field.name != "size":
             yield dataclasses.replace(step, **{field.name: default})
     if isinstance(step, Publish):
         if step.count > 2:

@@ -2,9 +2,11 @@
 import collections
 from typing import Iterable
 
+from . import settings
 from .mismatch import Mismatch
-from .player import Channel, Player
-from .steps import QUEUES, Bind, Close, Exchange, Prefetch, Publish, Rollback, Select, Settle, Step, Table
+from .player import Channel, Effects, Held, Player
+from .steps import (QUEUES, Bind, Close, Commit, Delete, Exchange, Policy, Prefetch, Publish, Purge, Recover, Rollback,
+                    Select, Settle, Step, Table)
 
 LIMITS = ("x-max-length", "x-max-length-bytes")
 
@@ -19,29 +21,80 @@ class Situation:
 
     def __init__(self, *players: Player) -> None:
         self.players = players
-        self.ours, self.theirs = sorted(players, key=lambda player: player.observer.is_rabbitmq)
+        self.ours, self.theirs = sorted(players, key=lambda player: player.is_rabbitmq)
         self.step: Step = Close()
         # The queues whose ready messages may be in different orders, each with the known difference that caused it
         self.reordered: dict[str, str] = {}
         self.expiring: set[str] = set()   # the bodies of the messages with an expiration of 0
         self.expired_before: collections.Counter[str] = collections.Counter()
         self.letter_sources_before: set[str] = set()   # those of the last step
-        self.longest_body = self.highest_priority = 0
+        self.sizes: dict[str, int] = {}   # by the body
+        self.priorities: set[int] = set()   # those of all publishes, as a quorum queue counts them
+        self.deleted: set[str] = set()   # the names that a step has tried to delete
+        # The bodies of the requeued messages in each queue: those that wait for a long delay, and those that are ready
+        self.waiting: dict[str, list[str]] = collections.defaultdict(list)
+        self.returned: dict[str, list[str]] = collections.defaultdict(list)
 
     def turn_to(self, step: Step) -> None:
         self.step = step
         if isinstance(step, Publish):
             self.expiring.update(step.bodies() if step.expiration == "0" else [])
-            self.highest_priority = max(self.highest_priority, step.priority or 0)
-            self.longest_body = max(self.longest_body, *map(len, step.bodies()))
+            self.priorities.add(4 if step.priority is None else min(step.priority, 31))
+            self.sizes |= {body: max(len(body), step.size) for body in step.bodies()}
+        elif isinstance(step, Delete):
+            self.deleted.add(step.name)
 
     @property
     def channel(self) -> Channel:
         return self.ours.channels.get(self.step.channel) or Channel()
 
-    def arguments(self, queue: str) -> Table:
-        """They are also known after the queue's deletion."""
-        return getattr(self.ours.declared.get(queue), "arguments", {})
+    def arguments(self, queue: str, in_rabbitmq: bool = False) -> Table:
+        """They include what policies set, also in the present step, and are still known after the queue's deletion."""
+        policies = self.ours.policies
+        if isinstance(self.step, Policy) and settings.is_valid(self.step.definition):
+            policies = policies | {(self.step.queue, self.step.operator): self.step.definition}
+        return settings.resolved(getattr(self.ours.declared.get(queue), "arguments", {}),
+                                 policies.get((queue, False), {}), policies.get((queue, True), {}), in_rabbitmq)
+
+    def foreseen(self) -> Effects:
+        """Returns what the present step will settle or give back, before it is played."""
+        effects, step, channel = Effects({}), self.step, self.channel
+        if isinstance(step, Settle) and channel.mode != "tx":
+            effects.add(step, channel.covered_by(step))
+        elif isinstance(step, Commit):
+            for settlement in channel.settlements:
+                effects.add(*settlement)
+        elif isinstance(step, Recover):
+            effects.requeued += channel.held.values()
+        elif isinstance(step, Close):
+            effects.lose(channel)
+        return effects
+
+    def is_over_delivery_limit(self, queue: str, count: int) -> bool:
+        return bool(0 <= self.arguments(queue).get("x-delivery-limit", -1) < count)
+
+    def delay_ms(self, one: Held, is_failure: bool, in_rabbitmq: bool = False) -> int:
+        """Returns how long a message waits after this requeue. One that is given up does not wait."""
+        if self.is_over_delivery_limit(one.queue, one.failures + is_failure):
+            return 0
+        return settings.delay_ms(self.arguments(one.queue, in_rabbitmq), is_failure, one.failures)
+
+    def short_delay_ms(self) -> int:
+        """Returns the longest delay that has begun in the present step and will end."""
+        delays = [self.delay_ms(*requeue, in_rabbitmq) for requeue in self.ours.effects.requeues()
+                  for in_rabbitmq in (False, True)]
+        return max((delay for delay in delays if delay < settings.LONG_MS), default=0)
+
+    def requeued_bodies(self, queue: str, to_wait: bool) -> list[str]:
+        """Returns those that the present step has requeued, either for a long delay or not."""
+        return [one.body for one, is_failure in self.ours.effects.requeues()
+                if one.queue == queue and (self.delay_ms(one, is_failure) >= settings.LONG_MS) == to_wait]
+
+    def exceeds_limit(self, queue: str, sizes: list[int], overhead: int = 0) -> bool:
+        """Tells whether messages of these sizes and those that already wait are too much for the queue."""
+        sizes, arguments = sizes + [self.sizes[body] for body in self.waiting[queue]], self.arguments(queue)
+        amounts = len(sizes), sum(sizes) + overhead * len(sizes)
+        return any(amount > arguments[name] for name, amount in zip(LIMITS, amounts) if name in arguments)
 
     def is_quorum(self, queue: str) -> bool:
         return self.arguments(queue).get("x-queue-type") == "quorum"
@@ -62,9 +115,9 @@ class Situation:
 
     def may_be_full(self, queue: str, ready: int | None = None) -> bool:
         """Tells whether one more message may exceed a limit, by default with those that TarryMQ has ready."""
-        ready, arguments = self.ours.ready.get(queue, 0) if ready is None else ready, self.arguments(queue)
-        return any((ready + 1) * size > arguments[name] for name, size in zip(LIMITS, (1, self.longest_body))
-                   if name in arguments)
+        ready = self.ours.ready.get(queue, 0) if ready is None else ready
+        count = ready + 1 + len(self.requeued_bodies(queue, True))
+        return self.exceeds_limit(queue, [max(self.sizes.values(), default=0)] * count)
 
     def lead(self, queue: str) -> int:
         """Returns how many more messages TarryMQ has delivered in this step than RabbitMQ."""
@@ -119,6 +172,8 @@ class Situation:
         sources = {one.queue for one in self.ours.effects.rejected}
         sources.update(filter(self.may_drop_requeued, self.requeued_to()))
         sources.update(filter(self.may_drop, self.publish_targets()))
+        if isinstance(self.step, Policy) and self.overflow(self.step.queue):
+            sources.add(self.step.queue)
         # A message that has expired waits until it is at the head.
         sources |= self.expired_before.keys()
         sources.update(filter(self.may_drop, self.letter_reach(sources)))
@@ -147,6 +202,14 @@ class Situation:
         self.reordered = {queue: name for queue, name in reordered.items() if self.ours.ready.get(queue)}
         self.expired_before = collections.Counter(
             {queue: count for queue, count in self.expired().items() if self.ours.ready.get(queue)})
+        for queue in QUEUES:
+            self.waiting[queue] += self.requeued_bodies(queue, True)
+            if queue not in self.ours.queues or self.step == Purge(queue, channel=self.step.channel):
+                self.waiting[queue].clear()
+            returned = collections.Counter(self.returned[queue] + self.requeued_bodies(queue, False))
+            returned.subtract(event.get("body") for source, events in self.ours.seen.items() if source.queue == queue
+                              for event in events)
+            self.returned[queue] = list(returned.elements()) if self.ours.ready.get(queue) else []
 
     def may_follow_from_order(self, queue: str, mismatch: Mismatch) -> bool:
         """Another order changes which messages come. Only sizes and expirations let it change how many come."""

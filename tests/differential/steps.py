@@ -60,6 +60,14 @@ class Delete(Step):
 
 
 @dataclasses.dataclass(frozen=True)
+class Policy(Step):
+    """Sets the policy of one queue over HTTP. An empty definition removes it."""
+    queue: str
+    definition: Table = dataclasses.field(default_factory=dict)
+    operator: bool = False
+
+
+@dataclasses.dataclass(frozen=True)
 class Purge(Step):
     queue: str
 
@@ -77,6 +85,7 @@ class Publish(Step):
     persistent: bool = False
     mandatory: bool = False
     kind: str = ""   # of its job. The message names it wherever some framework does.
+    size: int = 0   # Spaces fill each body up to this many bytes.
 
     def bodies(self) -> list[str]:
         names = [self.body] if self.count == 1 else [self.body + chr(ord("a") + n) for n in range(self.count)]
@@ -96,11 +105,13 @@ class Prefetch(Step):
 
 @dataclasses.dataclass(frozen=True)
 class Consume(Step):
+    """With `timeout_ms` the step waits until the broker cancels the consumer, and notes if that came any sooner."""
     queue: str
     tag: str
     no_ack: bool = False
     exclusive: bool = False
     priority: int = 0
+    timeout_ms: int = 0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -123,11 +134,15 @@ class Drain(Step):
 
 @dataclasses.dataclass(frozen=True)
 class Settle(Step):
-    """`how` is ack, nack or reject. `pick` counts through what the channel holds, ordered by queue and body."""
+    """`how` is ack, nack or reject. `pick` counts through what the channel holds, ordered by queue and body.
+
+    With `delay_ms` the step waits for the channel's next delivery, and notes if that came any sooner.
+    """
     how: str
     pick: int = 0
     requeue: bool = False
     multiple: bool = False
+    delay_ms: int = 0
 
 
 @dataclasses.dataclass(frozen=True)
