@@ -41,7 +41,7 @@ def load(path: Path = ANSWERS) -> tuple[str, dict[str, Recording]]:
 
 
 def as_rows(held: Iterable[tuple[int, Held]]) -> list[Any]:
-    return [[tag, one.queue, one.body, one.consumer] for tag, one in held]
+    return [[tag, one.queue, one.body, one.consumer, one.requeues, one.failures] for tag, one in held]
 
 
 def from_rows(rows: list[Any]) -> dict[int, Held]:

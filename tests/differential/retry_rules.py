@@ -40,6 +40,21 @@ def has_spent_limit_on_nacks(now: Situation) -> bool:
     return is_limit_spent_on_nacks(now, now.ours.effects)
 
 
+def is_limit_spent_elsewhere(now: Situation, effects: Effects) -> bool:
+    """RabbitMQ has brought failures along from the queue that a dead letter comes from."""
+    return any(now.is_over_delivery_limit(one.queue, now.their_failures.get(one, 0) + is_failure)
+               and not now.is_over_delivery_limit(one.queue, one.failures + is_failure)
+               for one, is_failure in effects.requeues())
+
+
+def spends_limit_of_letter(now: Situation) -> bool:
+    return is_limit_spent_elsewhere(now, now.foreseen())
+
+
+def has_spent_limit_of_letter(now: Situation) -> bool:
+    return is_limit_spent_elsewhere(now, now.ours.effects)
+
+
 def is_kept_without_limit(now: Situation, _: Mismatch) -> bool:
     return any(one.failures >= DEFAULT_LIMIT and now.gain(one.queue) > 0 and now.is_quorum(one.queue)
                and "x-delivery-limit" not in now.arguments(one.queue)

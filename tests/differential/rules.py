@@ -20,7 +20,7 @@ def drop_history(_: Situation, __: Source, event: Table) -> None:
 
 
 def drop_counts_of_letters(now: Situation, _: Source, event: Table) -> None:
-    if any(now.is_quorum(death["queue"]) for death in event.get("x-death", [])):
+    if any(now.is_quorum(death["queue"]) or death["reason"] == "rejected" for death in event.get("x-death", [])):
         event.pop("x-delivery-count", None)
         event.pop("redelivered", None)
 

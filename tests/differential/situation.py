@@ -28,6 +28,7 @@ class Situation:
         self.expiring: set[str] = set()   # the bodies of the messages with an expiration of 0
         self.expired_before: collections.Counter[str] = collections.Counter()
         self.letter_sources_before: set[str] = set()   # those of the last step
+        self.their_failures: dict[Held, int] = {}   # RabbitMQ's count for each message that was held before the step
         self.sizes: dict[str, int] = {}   # by the body
         self.priorities: set[int] = set()   # those of all publishes, as a quorum queue counts them
         self.deleted: set[str] = set()   # the names that a step has tried to delete
@@ -37,6 +38,8 @@ class Situation:
 
     def turn_to(self, step: Step) -> None:
         self.step = step
+        self.their_failures = {one: one.failures for channel in self.theirs.channels.values()
+                               for one in channel.unsettled()}
         if isinstance(step, Publish):
             self.expiring.update(step.bodies() if step.expiration == "0" else [])
             self.priorities.add(4 if step.priority is None else min(step.priority, 31))
@@ -77,7 +80,8 @@ class Situation:
         """Returns how long a message waits after this requeue. One that is given up does not wait."""
         if self.is_over_delivery_limit(one.queue, one.failures + is_failure):
             return 0
-        return settings.delay_ms(self.arguments(one.queue, in_rabbitmq), is_failure, one.failures)
+        failures = self.their_failures.get(one, one.failures) if in_rabbitmq else one.failures
+        return settings.delay_ms(self.arguments(one.queue, in_rabbitmq), is_failure, failures)
 
     def short_delay_ms(self) -> int:
         """Returns the longest delay that has begun in the present step and will end."""
