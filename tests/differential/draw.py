@@ -192,6 +192,15 @@ class Author:
             how, self.dice.randrange(4), requeue=how != "ack" and self.chance(requeuing),
             multiple=how != "reject" and self.chance(0.35), channel=self.any_reader()))
 
+    def fail(self) -> list[Step]:
+        """A message is handed out and requeued, so that each of these steps is likely to make sense."""
+        queue, channel = self.any_queue(), self.any_reader()
+        self.readers.append(channel)
+        body = f"m{len(self.program):02}"
+        return [*self.perhaps_committed(Publish(queue, body, size=BLOCK * self.is_heavy, channel=channel)),
+                Get(queue, channel=channel),
+                *self.perhaps_committed(Settle(self.dice.choice(("nack", "reject")), -1, True, channel=channel))]
+
     def prefetch(self) -> list[Step]:
         return [Prefetch(self.dice.randrange(4), shared, channel=self.any_channel())
                 for shared, feature in ((False, "prefetch"), (True, "channel-prefetch")) if self.uses(feature, 0.6)]
@@ -234,7 +243,7 @@ class Author:
             self.prefetch: 3, self.rearrange: 9 if "deletions" in self.features else 4,
             self.policy: 6 * ("policies" in self.features)}
         if "retries" in self.features:   # A message must come and go several times for its counts to matter.
-            weights |= {self.settle: 48, self.get: 16}
+            weights |= {self.settle: 48, self.get: 10, self.fail: 9}
         end = len(self.program) + LENGTH * (3 if "retries" in self.features else 2) // 2
         while len(self.program) < end:
             self.program += self.dice.choices(list(weights), list(weights.values()))[0]()

@@ -6,8 +6,8 @@ from . import retry_rules, rules
 from .mismatch import Mismatch
 from .player import Source
 from .situation import Situation
-from .steps import (Bind, Cancel, Close, Commit, Consume, Delete, Exchange, Get, Policy, Prefetch, Publish, Queue,
-                    Select, Settle, Step, Table)
+from .steps import (Bind, Cancel, Close, Commit, Consume, Delete, Exchange, Get, Policy, Prefetch, Publish, Purge,
+                    Queue, Select, Settle, Step, Table)
 
 
 @dataclasses.dataclass(frozen=True)
@@ -170,11 +170,18 @@ KNOWN = [
           leaves_out=retry_rules.spends_limit_on_nacks, ends=retry_rules.has_spent_limit_on_nacks),
     Known("default-limit", [Queue("q0", QUORUM), A, CONSUME, *[REQUEUE] * 21],
           explains=retry_rules.is_kept_without_limit),
-    Known("retry-growth", [Queue("q0", retrying("all", 300)), A, CONSUME, REQUEUE, Settle("reject", 0, True, delay_ms=600)],
+    Known("retry-growth",
+          [Queue("q0", retrying("all", 300)), A, CONSUME, REQUEUE, Settle("reject", requeue=True, delay_ms=600)],
           explains=retry_rules.is_longer_without_maximum),
     Known("retry-precedence",
           [Queue("q0", retrying("all", HOUR_MS)), Policy("q0", retry_keys("all", 1)), A, GET, REQUEUE],
           leaves_out=retry_rules.requeues_under_contested_settings, ends=retry_rules.has_requeued_under_contest),
-    Known("retry-overflow", [Queue("q0", {**retrying("all", HOUR_MS), "x-max-length": 1}), CONSUME, A, B, REQUEUE, REQUEUE],
+    Known("retry-expiry",
+          [Queue("q0", {**retrying("all", HOUR_MS), "x-message-ttl": 0}), CONSUME, A, REQUEUE, Purge("q0")],
+          leaves_out=retry_rules.delays_expired_message, ends=retry_rules.has_delayed_expired_message),
+    Known("retry-delete", [Queue("q0", retrying("all", HOUR_MS)), A, GET, REQUEUE, Delete("q0")],
+          explains=retry_rules.is_deleted_with_retries),
+    Known("retry-overflow",
+          [Queue("q0", {**retrying("all", HOUR_MS), "x-max-length": 1}), CONSUME, A, B, REQUEUE, REQUEUE],
           leaves_out=retry_rules.overfills_with_retries, hangs=True),
 ]

@@ -41,5 +41,5 @@ PROGRAMS: dict[str, list[Step]] = {
          Cancel(), *[REQUEUE] * 3, Select("confirm"), B, GET, Purge("q0")],
     "a-timeout-cancels-the-consumer":
         [Queue("q0", QUORUM | {"x-consumer-timeout": 1000}), A, B, Prefetch(1), Consume("q0", "c", timeout_ms=1000),
-         Settle("ack"), GET, GET],
+         Get("q0", channel=2), Get("q0", channel=2), Settle("ack"), Close(), Close(channel=2), GET, GET],
 }

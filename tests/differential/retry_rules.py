@@ -80,6 +80,27 @@ def has_requeued_under_contest(now: Situation) -> bool:
     return is_contested(now, now.ours.effects)
 
 
+def expires_while_waiting(now: Situation, effects: Effects) -> bool:
+    return any(now.delay_ms(one, is_failure) >= settings.LONG_MS
+               and (one.body in now.expiring or now.arguments(one.queue).get("x-message-ttl") == 0)
+               for one, is_failure in effects.requeues())
+
+
+def delays_expired_message(now: Situation) -> bool:
+    return expires_while_waiting(now, now.foreseen())
+
+
+def has_delayed_expired_message(now: Situation) -> bool:
+    return expires_while_waiting(now, now.ours.effects)
+
+
+def is_deleted_with_retries(now: Situation, mismatch: Mismatch) -> bool:
+    if not isinstance(now.step, steps.Delete) or mismatch.symptoms() != {"answer messages"}:
+        return False
+    ours, theirs = (player.seen[mismatch.sources()[0]][0]["messages"] for player in (now.ours, now.theirs))
+    return bool(ours - theirs == len(now.waiting[now.step.name]))
+
+
 def may_be_refused(now: Situation) -> bool:
     step = now.step
     if isinstance(step, steps.Commit):

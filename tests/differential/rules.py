@@ -20,9 +20,9 @@ def drop_history(_: Situation, __: Source, event: Table) -> None:
 
 
 def drop_counts_of_letters(now: Situation, _: Source, event: Table) -> None:
-    if any(now.is_quorum(death["queue"]) or death["reason"] == "rejected" for death in event.get("x-death", [])):
-        event.pop("x-delivery-count", None)
-        event.pop("redelivered", None)
+    if "x-death" in event and event["body"] in now.given_back():
+        for name in ("x-delivery-count", "x-acquired-count", "redelivered"):
+            event.pop(name, None)
 
 
 def sort_keys_of_letters(now: Situation, _: Source, event: Table) -> None:
@@ -140,7 +140,8 @@ def quorum_queues_with_returns(now: Situation) -> Iterable[str]:
 
 def full_priority_queues(now: Situation) -> Iterable[str]:
     return [queue for queue in now.receivers() | now.requeued_to()
-            if now.has_priorities(queue) and now.overflow(queue) == "drop-head" and now.may_be_full(queue)]
+            if "x-max-priority" in now.arguments(queue) and now.overflow(queue) == "drop-head"
+            and now.may_be_full(queue)]
 
 
 def priority_queues_with_batches(now: Situation) -> Iterable[str]:
@@ -217,9 +218,18 @@ def is_requeue_overtaken(now: Situation, mismatch: Mismatch) -> bool:
         and operator.ne(*mismatch.delivered(queue)) for queue in now.requeued_to())
 
 
+def has_taken_too_many(now: Situation, queue: str) -> bool:
+    ready = now.ours.ready.get(queue, 0)
+    return (ready > now.ours.effects.ready_before.get(queue, 0) and queue not in now.requeued_to()
+            and now.exceeds_limit(queue, [min(now.sizes.values())] * ready))
+
+
 def is_overshoot(now: Situation, _: Mismatch) -> bool:
+    """TarryMQ may deliver less only if the messages that wait for a retry leave no room."""
     return any(now.gain(queue) > 0 or now.may_be_full(queue) and now.lead(queue) >= 0
-               for queue in now.receivers() if now.is_quorum(queue) and now.overflow(queue) == "reject-publish")
+               or bool(now.waiting[queue] or now.requeued_bodies(queue, True)) and now.may_be_full(queue, ready=0)
+               for queue in now.receivers() if now.is_quorum(queue) and now.overflow(queue) == "reject-publish"
+               and not has_taken_too_many(now, queue))
 
 
 def is_served_though_full(now: Situation, _: Mismatch) -> bool:

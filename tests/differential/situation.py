@@ -31,6 +31,7 @@ class Situation:
         self.their_failures: dict[Held, int] = {}   # RabbitMQ's count for each message that was held before the step
         self.sizes: dict[str, int] = {}   # by the body
         self.priorities: set[int] = set()   # those of all publishes, as a quorum queue counts them
+        self.given_back_before: set[str] = set()
         self.deleted: set[str] = set()   # the names that a step has tried to delete
         # The bodies of the requeued messages in each queue: those that wait for a long delay, and those that are ready
         self.waiting: dict[str, list[str]] = collections.defaultdict(list)
@@ -110,7 +111,7 @@ class Situation:
         return bool(getattr(self.ours.declared.get(queue), "auto_delete", False))
 
     def has_priorities(self, queue: str) -> bool:
-        return "x-max-priority" in self.arguments(queue)
+        return "x-max-priority" in self.arguments(queue) or self.is_quorum(queue) and len(self.priorities) > 1
 
     def overflow(self, queue: str) -> str:
         """It is empty for a queue without a length limit."""
@@ -156,6 +157,11 @@ class Situation:
     def may_drop_requeued(self, queue: str) -> bool:
         return self.may_drop(queue) or "x-delivery-limit" in self.arguments(queue)
 
+    def given_back(self) -> set[str]:
+        """Returns the bodies that have been requeued or rejected so far."""
+        effects = self.ours.effects
+        return self.given_back_before | {one.body for one in effects.requeued + effects.rejected}
+
     def requeued_to(self) -> set[str]:
         return {one.queue for one in self.ours.effects.requeued}
 
@@ -199,7 +205,7 @@ class Situation:
 
     def finish_step(self, reordered: dict[str, str]) -> None:
         """A queue that drops from another order passes other messages on. An empty queue has no order."""
-        self.letter_sources_before = self.letter_sources()
+        self.letter_sources_before, self.given_back_before = self.letter_sources(), self.given_back()
         for queue in self.letter_sources_before & reordered.keys():
             if self.may_drop_requeued(queue):
                 reordered = dict.fromkeys(self.letter_reach([queue]), reordered[queue]) | reordered
