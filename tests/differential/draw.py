@@ -26,7 +26,7 @@ LENGTH = 40
 NEVER_MS = 3_600_000
 # RabbitMQ's quorum queues count properties toward a limit in bytes. With bodies of this size, those never decide.
 BLOCK = 10_000
-RETRY_TYPES = ("all", "all", "all", "failed", "failed", "returned", "returned", "disabled")
+RETRY_TYPES = ("all", "all", "all", "all", "all", "failed", "failed", "returned", "returned", "disabled")
 # Pairs of a minimum and a maximum. A delay either ends within its step or outlasts the program.
 DELAYS_MS = ((1, None), (3, 3), (2, 5), (1, NEVER_MS), (NEVER_MS, None), (NEVER_MS, NEVER_MS), (NEVER_MS, 2 * NEVER_MS))
 
@@ -35,8 +35,14 @@ class Author:
     def __init__(self, seed: int, without: Collection[str], kinds: bool, having: Collection[str]) -> None:
         self.kinds = kinds
         self.dice = random.Random(seed)
-        features = {name for name, share in FEATURES.items() if self.chance(share)}.union(having)
-        if "retries" in features and "retries" not in without:
+        # Those of quorum queues have dice of their own, so that a change to them leaves other programs as they are.
+        other_dice = random.Random(f"quorum {seed}")
+        features = {name for name, share in FEATURES.items()
+                    if (other_dice if name in NEEDS else self.dice).random() < share}.union(having)
+        if "retries" in features and not {"retries", *NEEDS["retries"]} & set(without):
+            # These often keep a quorum queue from handing out anything that could fail.
+            features -= {name for name in ("channel-prefetch", "single-active", "ttl")
+                         if self.chance(0.5) and name not in having}
             features |= NEEDS["retries"]
         features -= set(without)
         self.features = {name for name in features if NEEDS.get(name, set()) <= features}
@@ -90,7 +96,7 @@ class Author:
 
     def policy(self, queue: str = "") -> list[Step]:
         operator = self.chance(0.3)
-        definition = self.retries() if self.uses("retries", 0.8) else {}
+        definition = self.retries() if self.uses("retries", 1 if queue else 0.75) else {}
         if definition.get("delayed-retry-type", "disabled") != "disabled" and self.chance(0.05):   # It is refused.
             definition["delayed-retry-min"], definition["delayed-retry-max"] = 9, 8
             if self.chance(0.5):

@@ -19,6 +19,8 @@ class Known:
     normalises: Callable[[Situation, Source, Table], None] | None = None
     # It names queues that may hold their messages in another order. The program goes on until that shows.
     reorders: Callable[[Situation], Iterable[str]] | None = None
+    # It tells whether a mismatch is of the kind that this order can cause in a queue. Without it, every kind is.
+    fits_order: Callable[[Situation, Mismatch, str], bool] | None = None
     # It is asked before a step, and the program goes on without that step.
     leaves_out: Callable[[Situation], bool] | None = None
     # It accounts for a mismatch. The program ends, because the brokers now hold different things.
@@ -139,7 +141,7 @@ KNOWN = [
     Known("quorum-overshoot", [Queue("q0", {**QUORUM, "x-max-length": 1, **REFUSING}), A, B],
           explains=rules.is_overshoot),
     Known("quorum-returns", [Queue("q0", QUORUM), A, B, GET, GET, Settle("reject", 1, requeue=True), REQUEUE, GET],
-          reorders=rules.quorum_queues_with_returns),
+          reorders=rules.quorum_queues_with_returns, fits_order=rules.are_returns_swapped),
     Known("quorum-victim", [Queue("q0", {**QUORUM, "x-max-length": 1}), A, Publish("q0", "b", priority=5), GET],
           reorders=retry_rules.full_quorum_queues),
     Known("quorum-bytes", [Queue("q0", {**QUORUM, "x-max-length-bytes": 4}), A, B],

@@ -127,8 +127,7 @@ class Referee:
             alike, changed = (alike + 1, changed) if views == last else (1, time.monotonic())
             if alike < looks:
                 continue
-            reordered = situation.reordered | {
-                queue: one.name for one in known if one.reorders for queue in one.reorders(situation)}
+            reordered = open_orders(situation, known)
             waited_s = looked - changed
             if views[0] != views[1]:
                 mismatch = Mismatch(views)
@@ -155,9 +154,21 @@ def normalised(view: View, situation: Situation, known: Sequence[Known]) -> View
     return view
 
 
+def open_orders(situation: Situation, known: Sequence[Known]) -> dict[str, str]:
+    """Names the cause for each queue whose order is open. A cause that allows more stays in place of a narrow one."""
+    reordered = dict(situation.reordered)
+    for one in known:
+        for queue in one.reorders(situation) if one.reorders else []:
+            if not (one.fits_order and queue in reordered):
+                reordered[queue] = one.name
+    return reordered
+
+
 def explanation(situation: Situation, mismatch: Mismatch, known: Sequence[Known], reordered: dict[str, str]) -> str:
     """Returns the name of the known difference that accounts for the mismatch, if there is one."""
     for one in known:
         if one.explains and one.explains(situation, mismatch) or one.ends and one.ends(situation):
             return one.name
-    return next((name for queue, name in reordered.items() if situation.may_follow_from_order(queue, mismatch)), "")
+    return next((one.name for one in known for queue, name in reordered.items()
+                 if name == one.name and situation.may_follow_from_order(queue, mismatch)
+                 and (not one.fits_order or one.fits_order(situation, mismatch, queue))), "")

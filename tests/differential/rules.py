@@ -138,6 +138,15 @@ def quorum_queues_with_returns(now: Situation) -> Iterable[str]:
             if (bodies := now.requeued_bodies(queue, False)) and len(bodies + now.returned[queue]) > 1]
 
 
+def are_returns_swapped(now: Situation, mismatch: Mismatch, queue: str) -> bool:
+    """Only requeued messages may have changed places, unless the queue drops some or has two with one body."""
+    pairs = [(one, other) for source in mismatch.sources() if source.queue == queue and source.kind != "queue"
+             for one, other in zip(*mismatch.events(source)) if one != other]
+    return now.may_drop(queue) or bool(pairs) and all(
+        {one.get("body"), other.get("body")} <= now.given_back()
+        and (one["body"] != other["body"] or "x-death" in one | other) for one, other in pairs)
+
+
 def full_priority_queues(now: Situation) -> Iterable[str]:
     return [queue for queue in now.receivers() | now.requeued_to()
             if "x-max-priority" in now.arguments(queue) and now.overflow(queue) == "drop-head"
@@ -313,7 +322,14 @@ def is_letter_of_deleted_queue(now: Situation, _: Mismatch) -> bool:
 def is_other_successor(now: Situation, mismatch: Mismatch) -> bool:
     """It takes three consumers for a choice, and TarryMQ must be serving one of them."""
     busy = {one.queue for channel in now.ours.channels.values() for one in channel.unsettled() if one.consumer}
-    return any(now.is_quorum(queue) and now.is_single_active(queue) and now.gain(queue) >= 0
+
+    def has_less_room(queue: str) -> bool:
+        """The brokers have served different consumers, and the queue drops what the one in TarryMQ has no room for."""
+        ours, theirs = ({source for source in player.seen if source.kind == "consumer" and source.queue == queue}
+                        for player in (now.ours, now.theirs))
+        return now.may_drop(queue) and bool(ours and theirs) and ours.isdisjoint(theirs)
+
+    return any(now.is_quorum(queue) and now.is_single_active(queue) and (now.gain(queue) >= 0 or has_less_room(queue))
                and sum(consumer.queue == queue for consumer in now.ours.subscribed.values()) > 2
                and (queue in busy or now.ours.delivered(queue))
                for queue in {source.queue for source in mismatch.sources() if source.kind == "consumer"})
