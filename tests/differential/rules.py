@@ -125,6 +125,16 @@ def has_failed_to_commit_settlements(now: Situation) -> bool:
     return all(player.effects.closed and player.effects.has_committed_settlements for player in now.players)
 
 
+def has_lost_outranked_active(now: Situation) -> bool:
+    """The active consumer has held messages while its channel closed, and one of a higher priority has come before."""
+    holders = [consumer for channel in now.ours.effects.closed for consumer in channel.consumers.values()
+               if any(one.consumer == consumer.tag for one in channel.unsettled())]
+    return any(now.is_quorum(one.queue) and now.is_single_active(one.queue) and now.gain(one.queue) >= 0
+               and any(other.queue == one.queue and other.priority > one.priority
+                       for other in now.ours.subscribed.values())
+               for one in holders)
+
+
 # -- Rules that name the queues whose order is open after a step
 
 

@@ -3,7 +3,7 @@ import collections
 from typing import Iterable
 
 from . import settings
-from .mismatch import Mismatch
+from .mismatch import Mismatch, bodies
 from .player import Channel, Effects, Held, Player
 from .steps import (QUEUES, Bind, Close, Commit, Delete, Exchange, Policy, Prefetch, Publish, Purge, Recover, Rollback,
                     Select, Settle, Step, Table)
@@ -217,8 +217,8 @@ class Situation:
             if queue not in self.ours.queues or self.step == Purge(queue, channel=self.step.channel):
                 self.waiting[queue].clear()
             returned = collections.Counter(self.returned[queue] + self.requeued_bodies(queue, False))
-            returned.subtract(event.get("body") for source, events in self.ours.seen.items() if source.queue == queue
-                              for event in events)
+            returned.subtract(body for source, events in self.ours.seen.items() if source.queue == queue
+                              for body in bodies(events))
             self.returned[queue] = list(returned.elements()) if self.ours.ready.get(queue) else []
 
     def may_follow_from_order(self, queue: str, mismatch: Mismatch) -> bool:
