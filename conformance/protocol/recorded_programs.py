@@ -6,9 +6,11 @@ docs/internals/comparison.md says how to record them again.
 import pytest
 from differential import campaign, recording
 from differential.known import KNOWN
+from differential.player import Player, Source
 from differential.programs import PROGRAMS
 from differential.setups import started
-from harness import DEADLINE_S
+from differential.steps import Purge, Settle
+from harness import DEADLINE_S, until
 
 pytestmark = pytest.mark.details
 
@@ -66,6 +68,20 @@ def test_the_example_of_a_known_difference(referee, known):
         assert known.name in [*outcome.reordered_by, *outcome.left_out, outcome.ended_by]
     if not known.is_race:
         assert referee.replay(answers, BRIEF_S, known.others()).mismatch, "the brokers agree, so remove the entry"
+
+
+def test_the_step_that_hangs_rabbitmq_loses_nothing(referee):
+    example = next(known.example for known in KNOWN if known.name == "retry-overflow")
+    player = Player(referee.observers[0])
+    try:
+        for step in [*example, Purge("q0")]:
+            if isinstance(step, Settle):
+                until(lambda: player.look() and player.channels[1].held, "a message is delivered")
+            player.play(step)
+        view = player.look()
+    finally:
+        player.end()
+    assert view[Source("answer", "on channel 1")] == [{"method": "50.31", "messages": 2}]
 
 
 @pytest.mark.parametrize("command", [
