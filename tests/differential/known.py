@@ -83,6 +83,8 @@ KNOWN = [
     Known("closing",
           [Queue("q0", {"x-max-length": 0, **letters_to("q1")}), Queue("q1"), CONSUME, Consume("q1", "d"), A, Close()],
           leaves_out=rules.closes_channel_that_feeds_itself, ends=rules.has_lost_channel_that_is_fed, is_race=True),
+    Known("stale-settlement", [Queue("q0"), A, GET, Delete("q0"), Queue("q0"), B, GET, REQUEUE],
+          leaves_out=rules.settles_orphan),
 
     # Transactions and batches
     Known("tx-routing", [Exchange("x0"), Queue("q0"), Select("tx"), Publish("", "a", "x0"), Bind("x0", "q0"), Commit()],

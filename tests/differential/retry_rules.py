@@ -95,8 +95,8 @@ def has_delayed_expired_message(now: Situation) -> bool:
 
 
 def is_room_left_by_former_retries(now: Situation, mismatch: Mismatch) -> bool:
-    return any(now.waiting[queue] and not settings.has_retries(now.arguments(queue)) and now.gain(queue) > 0
-               and now.may_be_full(queue) for queue in mismatch.queues())
+    return any(now.waiting[queue] and (queue in now.with_leftovers or not settings.has_retries(now.arguments(queue)))
+               and now.gain(queue) > 0 and now.may_be_full(queue) for queue in mismatch.queues())
 
 
 def is_deleted_with_retries(now: Situation, mismatch: Mismatch) -> bool:

@@ -56,6 +56,14 @@ def cancels_busy_active(now: Situation) -> bool:
     return now.is_single_active(consumer.queue) and any(one.consumer == consumer.tag for one in now.channel.unsettled())
 
 
+def settles_orphan(now: Situation) -> bool:
+    """It takes a message of the new queue that is being held, for which the old one can be mistaken."""
+    busy = {one.queue for channel in now.ours.channels.values() for one in channel.unsettled()
+            if one not in now.orphans}
+    return not isinstance(now.step, steps.Close) and any(
+        one in now.orphans and one.queue in busy for one in now.foreseen().settled())
+
+
 def gets_from_active_quorum(now: Situation) -> bool:
     return (isinstance(now.step, (steps.Get, steps.Drain)) and now.is_quorum(now.step.queue)
             and now.is_single_active(now.step.queue))

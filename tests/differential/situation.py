@@ -32,6 +32,8 @@ class Situation:
         self.sizes: dict[str, int] = {}   # by the body
         self.priorities: set[int] = set()   # those of all publishes, as a quorum queue counts them
         self.given_back_before: set[str] = set()
+        self.orphans: set[Held] = set()   # Clients hold them, and their queues have been deleted.
+        self.with_leftovers: set[str] = set()   # the queues that have been without retries while their messages waited
         self.deleted: set[str] = set()   # the names that a step has tried to delete
         # The bodies of the requeued messages in each queue: those that wait for a long delay, and those that are ready
         self.waiting: dict[str, list[str]] = collections.defaultdict(list)
@@ -212,10 +214,15 @@ class Situation:
         self.reordered = {queue: name for queue, name in reordered.items() if self.ours.ready.get(queue)}
         self.expired_before = collections.Counter(
             {queue: count for queue, count in self.expired().items() if self.ours.ready.get(queue)})
+        self.orphans = {one for channel in self.ours.channels.values() for one in channel.unsettled()
+                        if one in self.orphans or one.queue not in self.ours.queues}
         for queue in QUEUES:
             self.waiting[queue] += self.requeued_bodies(queue, True)
             if queue not in self.ours.queues or self.step == Purge(queue, channel=self.step.channel):
                 self.waiting[queue].clear()
+                self.with_leftovers.discard(queue)
+            if self.waiting[queue] and not settings.has_retries(self.arguments(queue)):
+                self.with_leftovers.add(queue)
             returned = collections.Counter(self.returned[queue] + self.requeued_bodies(queue, False))
             returned.subtract(body for source, events in self.ours.seen.items() if source.queue == queue
                               for body in bodies(events))
