@@ -354,8 +354,9 @@ def is_other_successor(now: Situation, mismatch: Mismatch) -> bool:
 
 
 def is_resumed_after_successor(now: Situation, mismatch: Mismatch) -> bool:
-    """TarryMQ must be ahead, and a consumer with a higher priority must have left in this step."""
-    left = [one for channel in now.ours.effects.closed for one in channel.consumers.values()]
+    """TarryMQ must be ahead, and a consumer with a higher priority must have left."""
+    present = {tag for channel in now.ours.channels.values() for tag in channel.consumers}
+    left = [one for one in now.ours.subscribed.values() if one.tag not in present]
     return any(now.is_quorum(one.queue) and now.is_single_active(one.queue) and mismatch.queues() == {one.queue}
                and now.lead(one.queue) > 0 and now.gain(one.queue) == 0
                and any(other.queue == one.queue and other.priority < one.priority
