@@ -353,4 +353,4 @@ def the_next_leader_knows_the_priorities_of_a_quorum_queue(cluster: Cluster) -> 
         client.wait_for_confirms()
     old.kill()
     bodies = with_client(cluster.leader(among=others), lambda client: [one.body for one in read_all(client, "jobs")])
-    check(b"".join(bodies) == b"ABaCb", bodies)
+    check(b"".join(bodies) == b"ABCab", bodies)
