@@ -180,7 +180,8 @@ def a_message_goes_on_from_where_it_was(s: Site) -> None:
     channel.confirm_delivery()
     channel.basic_publish("amq.topic", "order.new", bytes(3 << 20), pika.BasicProperties(headers={"CC": ["bystander"]}))
     for queue in ["drained", "read"] * 2:
-        channel.basic_nack(until(lambda: channel.basic_get(queue)[0], "the message").delivery_tag)
+        for give_back in channel.basic_reject, channel.basic_nack:   # Only the failures go on counting.
+            give_back(until(lambda: channel.basic_get(queue)[0], "the message").delivery_tag)
     s.start()
     until(lambda: s.api("GET", "shovels"), "the links")
     here = s.connect("/").channel()
@@ -190,7 +191,8 @@ def a_message_goes_on_from_where_it_was(s: Site) -> None:
     deliveries.append(here.basic_get("drained"))
     for method, properties, body in deliveries:
         check((method.exchange, method.routing_key, len(body)) == ("amq.topic", "order.new", 3 << 20), method)
-        check(properties.headers == {"CC": ["bystander"], "x-delivery-count": 2}, properties.headers)
+        check(properties.headers == {"CC": ["bystander"], "x-delivery-count": 2, "x-acquired-count": 2},
+              properties.headers)
         here.basic_reject(method.delivery_tag, requeue=False)
     until(lambda: [s.length(queue) for queue in ("dead", "copies", "bystander")] == [2, 2, 0], "the dead letters")
     moved = {row["queue"]: row["moved"] for row in json.loads(s.command.log_end(1))["balance"] if row["found"]}
