@@ -129,7 +129,7 @@ def policies(api):
     api.call("DELETE", "policies/v/p", status=204)
     holds(api.call("GET", "queues/v/made"), {"policy": None, "effective_policy_definition": {}}, "queue without it")
     reason = api.call("PUT", "policies/v/p", {"pattern": ".", "definition": {"delayed-retry-min": 5}}, 400)["reason"]
-    check("override" in reason, reason)
+    check("requires delayed-retry-type" in reason, reason)
 
 
 def limits_and_parameters(api):

@@ -30,6 +30,7 @@ list_shovels; list_federation_upstreams; list_federation_links; list_schedules""
 ACTING = """move_from --remove-links; alerts chosen --mute 1h
 declare_queue new; declare_exchange topic x; bind x new k; unbind x new k; delete_exchange x; publish new m
 get new; purge_queue new; delete_queue new; retry chosen; retry_set chosen --min 600000; retry_clear chosen
+queue_settings chosen
 show_message MESSAGE; postpone_messages --all --for 1h --dry-run; dead_letter_messages --all --dry-run
 list_delayed chosen; delayed_show chosen WAITING; delayed_redeliver chosen --all; delayed_dead_letter chosen --all
 delayed_drop chosen --all; redrive chosen --dry-run; redrive_status REDRIVE; cancel_redrive REDRIVE

@@ -38,9 +38,9 @@ OTHER_NAMES = {
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "auth_time", "extra_scope",
-    "consumer_timeout", "quorum_queue", "delete_multiple",   # These are RabbitMQ's.
+    "consumer_timeout", "quorum_queue", "delete_multiple", "consumer_cancel_notify", "rabbitmq_policy",   # These are RabbitMQ's.
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
-    "no_key", "standing_by", "failures_seen", "completed_by_protect",
+    "no_key", "standing_by", "failures_seen", "changes_truncated", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "error_queue",
@@ -219,7 +219,8 @@ def routes_exist(site: Site) -> None:
 
 
 def metrics_exist(site: Site) -> None:
-    named = set(re.findall(r"\b(?:tarrymq_(?!cluster_)[a-z]|rabbitmq_(?!version))[a-z_]+", "\n".join([*CODE, RULES])))
+    named = set(re.findall(r"\b(?:tarrymq_(?!cluster_)[a-z]|rabbitmq_(?!version|policy))[a-z_]+",
+                           "\n".join([*CODE, RULES])))
     named.remove("tarrymq_tls_certificate_expiry_timestamp_seconds")  # It needs TLS, so prometheus.py checks it.
     # A queue's series of dropped messages appears with its first drop.
     site.shell("tarrymqctl declare_queue drops; tarrymqctl publish drops m; tarrymqctl get drops --mode dead-letter")

@@ -198,7 +198,7 @@ check('a queue shows each setting with its source, and a policy that takes its r
   await rows.filter({ hasText: /^max-length\s*9\s*policy sourced.*no effect/ }).waitFor();
   await visit(page, base, 'policies');
   await button(page, 'Change sourced').click();
-  await top_dialog(page).getByLabel('Value 1', { exact: true }).fill('false');
+  await top_dialog(page).getByLabel('Value 2', { exact: true }).fill('false');
   await button(top_dialog(page), 'Apply').click();
   await top_dialog(page).getByText(/This takes .*retries.* from 1 queue, such as sourced/).waitFor();
   equal((await api.call('GET', 'queues/%2F/sourced/settings')).retries, true, 'retries before the confirmation');
@@ -214,7 +214,7 @@ check('a queue shows each setting with its source, and a policy that takes its r
 check('the form of a rule keeps and changes its type', async (world) => {
   const { api, base } = world;
   const { page, troubles } = await page_of(world, 'maker');
-  await api.call('PUT', 'queues/%2F/typed.q', { arguments: { 'x-queue-type': 'quorum' } });
+  await api.call('PUT', 'queues/%2F/typed.q', { durable: true, arguments: { 'x-queue-type': 'quorum' } });
   await api.call('PUT', 'retry-rules/%2F/typed', { pattern: '^typed', 'apply-to': 'quorum_queues', type: 'failed', min: 1000 });
   await visit(page, base, 'retries?tab=rules');
   await button(page, 'Change typed').click();
