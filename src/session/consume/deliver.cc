@@ -17,6 +17,12 @@ namespace {
   return as_bytes(route);
 }
 
+/// Most deliveries go out with their stored header, and this test is cheaper than header_of().
+inline bool has_plain_header(const Delivery& d) {
+  return !d.show_counter && !d.show_acquired && d.last_error.empty() &&
+         !may_have_hidden_headers(d.record.header);
+}
+
 }  // namespace
 
 /// The result is valid until the next call.
@@ -37,8 +43,8 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     ByteSpan route = d.record.route;
     if (consumer.identifies) [[unlikely]]
       route = route_with_identity(*consumer.queue.handle, d);
-    consumer.frames.append(out, tag, d.redelivered, route,
-                           connection_.fit_into_frame(header_of(d, with_note)),
+    const ByteSpan header = has_plain_header(d) ? d.record.header : header_of(d, with_note);
+    consumer.frames.append(out, tag, d.redelivered, route, connection_.fit_into_frame(header),
                            d.record.body.bytes(), frame_max);
     send_if_in_file(d.record.body, tag);
     const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};
