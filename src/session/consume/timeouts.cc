@@ -54,7 +54,7 @@ std::optional<SteadyTime> Channel::next_timeout() const {
 }
 
 bool Channel::check_timeouts(SteadyTime now) {
-  constexpr size_t kTakenBackAtOnce = 1024;
+  constexpr size_t kTimedOutAtOnce = 1024;
   const bool may_cancel = connection_.client_takes_cancel() && !connection_.login().of_link;
   uint64_t used_ms = 0;
   std::vector<uint64_t> tags;
@@ -67,7 +67,7 @@ bool Channel::check_timeouts(SteadyTime now) {
         run.queue->handle->identity.type != QueueType::quorum)
       used_ms = timeout_ms_of(run);
     late.insert(consumer);
-    for (uint64_t tag = run.first_tag; tag < run.end_tag() && tags.size() < kTakenBackAtOnce; ++tag)
+    for (uint64_t tag = run.first_tag; tag < run.end_tag() && tags.size() < kTimedOutAtOnce; ++tag)
       tags.push_back(tag);
   });
   if (used_ms != 0) {
@@ -96,7 +96,7 @@ bool Channel::check_timeouts(SteadyTime now) {
   if (tags.empty()) return true;
   last_timed_out_tag_ = std::max(last_timed_out_tag_, tags.back());
   connection_.touch(*this);
-  return tags.size() < kTakenBackAtOnce;
+  return tags.size() < kTimedOutAtOnce;
 }
 
 void ConnectionImpl::watch_timeouts(const Channel& c, const UnackedRun& run) {
