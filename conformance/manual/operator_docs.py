@@ -38,7 +38,8 @@ OTHER_NAMES = {
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "auth_time", "extra_scope",
-    "consumer_timeout", "quorum_queue", "delete_multiple", "consumer_cancel_notify", "rabbitmq_policy",   # These are RabbitMQ's.
+    # These five are RabbitMQ's.
+    "consumer_timeout", "quorum_queue", "delete_multiple", "consumer_cancel_notify", "rabbitmq_policy",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
     "no_key", "standing_by", "failures_seen", "changes_truncated", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",

@@ -6,12 +6,12 @@ Run it with `tools/test conformance/retries/retry_rules.py`.
 import contextlib
 import time
 from concurrent.futures import ThreadPoolExecutor
-from typing import Any, Iterator
+from typing import Iterator
 
 import pika
 import pytest
 from examples import example, shell
-from harness import Broker, Http, cases, check, need, quote, until
+from harness import Broker, cases, check, need
 from retry_world import HOUR_MS, World, same
 
 TO_DEAD = {"x-dead-letter-exchange": "", "x-dead-letter-routing-key": "dead"}
