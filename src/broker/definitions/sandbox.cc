@@ -68,7 +68,7 @@ void copy_queue(Core& core, Vhost& vhost, const QueueEntry& real) {
   auto entry = std::make_shared<QueueEntry>();
   const QueueId id = *core.next_queue_id(true);
   entry->handle = core.create_queue(id, real.identity(), {});
-  static_cast<QueueInputs&>(*entry) = real;
+  static_cast<QueueInputs&>(*entry) = static_cast<const QueueInputs&>(real);
   entry->durable = real.durable;
   entry->exclusive_owner = real.exclusive_owner;
   if (real.own_flow) entry->changed_flow().exceptions = real.own_flow->exceptions;
