@@ -124,6 +124,8 @@ def test_rule26_a_new_ttl_leaves_the_backlog_alone(broker: Broker, way: str) -> 
     for killed in True, False:
         start_again(broker, killed)
         check_only_later_ones_expire(broker, 5)
+        # An export still lists an expired message until it has reached the trash.
+        until(lambda: all(number < 1000 for number in stored(broker, "q", "ready")), "the later ones miss the trash")
         assert (stored(broker, "q", "waiting"), stored(broker, "q", "ready")) == ([0], [1, 2, 3, 4])
 
 
