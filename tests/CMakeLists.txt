@@ -106,6 +106,9 @@ if(TARRY_LONG_TESTS)
   # Days of modelled queues go through the real survey, and its alarms are scored.
   tarry_tests(days_test sim/days OPTIMISED LABEL faults MODULES http)
   target_sources(days_test PRIVATE sim/days/plan.cc sim/days/model_queue.cc sim/days/score.cc)
+  # Scenes with planted culprits score whom the real broker blames.
+  tarry_tests(blame_test sim/blame OPTIMISED LABEL faults MODULES http LINK tarry_faults)
+  target_sources(blame_test PRIVATE sim/blame/plan.cc sim/blame/scene.cc sim/seeds.cc sim/sim_entropy.cc sim/sim_link.cc)
 endif()
 tarry_tests(main_test unit/main LABEL details MODULES settings storage LINK CLI11::CLI11)
 # Of the daemon what stands on its own: its main() is tried from outside, in conformance/.

@@ -43,9 +43,8 @@ void SimLink::join_shard(Shard& shard) {
   run_tasks_later();
 }
 
-void SimLink::start() {
-  post([this] {
-    Connection::Peer peer{"127.0.0.1", 40000, 5672, true, nullptr};
+void SimLink::start(Connection::Peer peer) {
+  post([this, peer = std::move(peer)] {
     connection_ = Connection::create(broker_.queue_shard(home_), broker_.access(), settings_, peer,
                                      *this, broker_.connections());
   });

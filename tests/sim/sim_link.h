@@ -29,7 +29,7 @@ class SimLink final : public OutboundPort,
 
   // -- The client's side, between turns
 
-  void start();
+  void start(Connection::Peer peer = {"127.0.0.1", 40000, 5672, true});
   void write(std::string_view bytes) {
     wire_ += bytes;
     written_ += bytes.size();
