@@ -78,8 +78,8 @@ std::vector<std::string> rows_of(const Plan& plan) {
   std::string detail = plan.grouping.empty() ? "no groups" : plan.grouping;
   if (plan.has(killer)) detail = plan.killer_exits ? "exits" : "crashes";
   if (plan.has(broken_worker)) {
-    detail =
-        plan.broken_crashes ? "crashes" : kStyleNames[static_cast<size_t>(plan.workers.back().style)];
+    detail = plan.broken_crashes ? "crashes"
+                                 : kStyleNames[static_cast<size_t>(plan.workers.back().style)];
   }
   if (plan.has(bad_job)) return {name, "total"};
   return {name, name + ", " + detail, "total"};

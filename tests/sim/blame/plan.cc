@@ -10,7 +10,7 @@
 namespace tarry::sim::blame {
 namespace {
 
-constexpr uint64_t kJobsMin = 120, kJobsMax = 500, kDurationMsMin = 180'000;
+constexpr uint64_t kJobsMin = 120, kJobsMax = 600, kDurationMsMin = 180'000, kSprintMsMin = 5000;
 
 void draw_culprits(Plan& plan, Random& random) {
   for (const size_t count = random.weighted({15, 60, 25}); plan.culprits.count() < count;)
@@ -53,7 +53,8 @@ void draw_workers(Plan& plan, Random& random) {
   for (uint64_t i = 0; i < count; ++i) {
     WorkerPlan worker = draw_worker(plan, random, is_mixed ? any_style() : usual);
     worker.is_broken = plan.has(broken_worker) && i + 1 == count;
-    worker.start_ms = random.below(worker.is_broken && random.one_in(2) ? plan.duration_ms / 2 : 500);
+    worker.start_ms =
+        random.below(worker.is_broken && random.one_in(2) ? plan.duration_ms / 2 : 500);
     // Only its host tells a broken worker with ever new connections from the others.
     const bool needs_own_host =
         worker.is_broken && (plan.broken_crashes || worker.style == Style::short_lived);
@@ -72,26 +73,51 @@ double capacity(const Plan& plan, uint64_t length_ms) {
   return sum;
 }
 
-void draw_jobs(Plan& plan, Random& random) {
-  const double rate = capacity(plan, plan.length_ms);
-  const uint64_t fewest = std::max(kJobsMin, plan.has(groups_down) ? 12 * plan.groups : 0);
-  const auto possible = static_cast<uint64_t>(rate * static_cast<double>(plan.duration_ms));
-  const bool is_backlog = possible <= kJobsMax && random.percent(70);
+/// Draws the workers, the length of the jobs and that of the scene. Returns the jobs' arrivals.
+std::vector<uint64_t> draw_load(Plan& plan, Random& random) {
+  const bool is_backlog = random.percent(plan.has(partial) ? 75 : 50);
+  // A partial outage is measured by the work done, so its scene may be short and its jobs quick.
+  const bool is_sprint = is_backlog && plan.has(partial);
+  uint64_t possible = 0;
+  do {
+    plan.length_ms = random.size(10, is_sprint ? 3000 : 30'000);
+    // The ten or so kills that a killer is owed must not take a quarter of the scene.
+    plan.duration_ms = random.between(kDurationMsMin, 2 * kDurationMsMin) + 60 * plan.length_ms;
+    plan.workers.clear();
+    draw_workers(plan, random);
+    possible = static_cast<uint64_t>(capacity(plan, plan.length_ms) *
+                                     static_cast<double>(plan.duration_ms));
+  } while (is_sprint ? capacity(plan, plan.length_ms) * kSprintMsMin > 2 * kJobsMax
+                     : is_backlog && possible > kJobsMax);
   const uint64_t load = is_backlog ? 100 : random.between(20, 70);
-  const uint64_t count =
-      std::max(fewest, std::min(possible * load / 100, random.between(300, kJobsMax) +
-                                                           (is_backlog ? kJobsMax : 0)));
-  const auto needed_ms = static_cast<uint64_t>(static_cast<double>(count * 100 / load) / rate);
-  plan.duration_ms = std::max(plan.duration_ms, needed_ms);
-  plan.backlog = is_backlog ? count : random.one_in(2) ? random.below(count / 2) : 0;
-  std::vector<uint64_t> arrivals(count);
-  for (uint64_t i = plan.backlog; i < count; ++i) arrivals[i] = random.below(plan.duration_ms);
+  const uint64_t fewest = std::max(kJobsMin, plan.has(groups_down) ? 12 * plan.groups : 0);
+  uint64_t count =
+      is_backlog ? possible : std::min(possible * load / 100, random.between(200, 400));
+  count = is_sprint ? 2 * kJobsMax : std::max(count, fewest);
+  const auto needed_ms = static_cast<uint64_t>(static_cast<double>(count * 100 / load) /
+                                               capacity(plan, plan.length_ms));
+  plan.duration_ms = is_sprint ? needed_ms : std::max(plan.duration_ms, needed_ms);
+  plan.backlog = is_backlog ? count : random.one_in(3) ? random.below(count / 2) : 0;
+  if (!is_backlog && random.one_in(2)) plan.burst = random.size(2, count / 8);
+  const uint64_t arriving = count - plan.backlog;
+  std::vector<uint64_t> arrivals(plan.backlog);
+  for (uint64_t i = 0; i < arriving; ++i) {
+    arrivals.push_back(plan.burst == 1 ? random.below(plan.duration_ms)
+                                       : (i - i % plan.burst) * plan.duration_ms / arriving);
+  }
   std::ranges::sort(arrivals);
+  return arrivals;
+}
+
+void draw_jobs(Plan& plan, Random& random) {
+  const std::vector<uint64_t> arrivals = draw_load(plan, random);
+  const uint64_t count = arrivals.size();
   const uint64_t down_from = random.one_in(2) ? 0 : random.below(count / 4);
   for (const uint64_t arrival_ms : arrivals) {
     Job job{arrival_ms, random.between(plan.length_ms / 2, plan.length_ms * 3 / 2),
             random.below(plan.groups)};
-    if (job.group < plan.down_groups && plan.jobs.size() >= down_from) job.fate = Job::Fate::is_down;
+    if (job.group < plan.down_groups && plan.jobs.size() >= down_from)
+      job.fate = Job::Fate::is_down;
     plan.jobs.push_back(job);
   }
   const auto plant = [&](Job::Fate fate) {
@@ -132,6 +158,7 @@ void draw_limit(Plan& plan, Random& random) {
   if (plan.has(groups_down)) {
     needed_ms += 16 * plan.groups * gap_ms + plan.outage_until_ms - plan.outage_from_ms;
   }
+  if (needed_ms > 0) needed_ms += (plan.burst - 1) * gap_ms;
   size_t index = plan.has(partial) ? kLimits.size() - 1 : random.weighted({4, 2, 1, 1, 2});
   while (kLimits.at(index).second < needed_ms) ++index;
   plan.limit = kLimits.at(index).first;
@@ -161,10 +188,6 @@ void draw_incidents(Plan& plan, Random& random) {
 Plan::Plan(uint64_t scene_seed) : seed(scene_seed) {
   Random random(seed);
   draw_culprits(*this, random);
-  length_ms = random.one_in(3) ? random.size(10, 300) : random.size(300, 30'000);
-  // The ten or so kills that a killer is owed must not take a quarter of the scene.
-  duration_ms = random.between(kDurationMsMin, 2 * kDurationMsMin) + 60 * length_ms;
-  draw_workers(*this, random);
   draw_jobs(*this, random);
   draw_failures(*this, random);
   draw_limit(*this, random);
@@ -175,6 +198,7 @@ std::string Plan::text() const {
   std::string out = fmt::format(
       "{} jobs of about {} ms in about {} s, of which {} are a backlog; limit {}\n", jobs.size(),
       length_ms, duration_ms / 1000, backlog, limit > 0 ? std::to_string(limit) : "of protect");
+  if (burst > 1) out += fmt::format("the others arrive in bursts of {}\n", burst);
   if (!grouping.empty()) out += fmt::format("{} with {} groups\n", grouping, groups);
   for (size_t i = 0; i < workers.size(); ++i) {
     const WorkerPlan& one = workers[i];
@@ -197,7 +221,8 @@ std::string Plan::text() const {
   if (down_groups > 0) out += fmt::format("the groups below {} are down\n", down_groups);
   if (outage_until_ms > 0) {
     out += fmt::format("{} % of the calls fail from {} s to {} s, each after {} ms\n",
-                       outage_percent, outage_from_ms / 1000, outage_until_ms / 1000, call_fails_ms);
+                       outage_percent, outage_from_ms / 1000, outage_until_ms / 1000,
+                       call_fails_ms);
   }
   return out;
 }

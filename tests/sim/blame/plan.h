@@ -56,7 +56,7 @@ struct Plan {
   std::vector<Incident> incidents;
   uint64_t limit = 0;    // 0 stands for the default of protect.
   std::string grouping;  // breaker_by, group_by or ""
-  uint64_t groups = 1, down_groups = 0, backlog = 0;
+  uint64_t groups = 1, down_groups = 0, backlog = 0, burst = 1;
   uint64_t length_ms = 0, duration_ms = 0;  // the usual job, and about all healthy work
   uint64_t outage_from_ms = 0, outage_until_ms = 0, outage_percent = 100;
   uint64_t call_fails_ms = 0, job_fails_ms = 0, worker_fails_ms = 0;  // how long a failure takes

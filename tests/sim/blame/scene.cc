@@ -211,7 +211,8 @@ class Scene {
                         (is_real_ || plan_.has(partial));
     const Culprit of_service = plan_.has(partial) ? partial : outage;
     if (by.is_broken) return {broken_worker, plan_.worker_fails_ms};
-    if (one.is_guilty()) return {one.fate == Job::Fate::fails ? bad_job : killer, plan_.job_fails_ms};
+    if (one.is_guilty())
+      return {one.fate == Job::Fate::fails ? bad_job : killer, plan_.job_fails_ms};
     if (is_hit && plan_.is_in_outage(now_ms_)) return {of_service, plan_.call_fails_ms};
     if (one.fate == Job::Fate::is_down) return {groups_down, plan_.call_fails_ms};
     if (is_hit && plan_.is_in_outage(now_ms_ + one.length_ms)) return {of_service, one.length_ms};
@@ -314,6 +315,10 @@ class Scene {
     if (kind == "worker")
       return plan_.has(broken_worker) && says(plan_.workers.back().host) ? worker : healthy_worker;
     if (kind == "breaker") return says("group") ? group : service;
+    // Groups that have failed only once or twice each look like a partial outage.
+    if (kind == "failing" && says("Far more") && plan_.has(groups_down) && !plan_.has(outage) &&
+        !out_.visible[group])
+      return job;
     if (kind == "failing") return says("All deliveries") || says("Far more") ? service : job;
     if (kind == "dead_letters") return job;
     return std::nullopt;
