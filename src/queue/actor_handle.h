@@ -39,11 +39,11 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void grant(ConsumerId consumer, uint32_t credits) override {
     tell<&AwakeQueue::grant>(consumer, credits);
   }
-  void get(bool no_ack, Requester from, uint64_t token) override {
-    tell<&AwakeQueue::get>(no_ack, from, token, false);
+  void get(bool no_ack, Requester from, uint64_t token, std::string_view host) override {
+    tell<&AwakeQueue::get>(no_ack, from, token, false, std::string(host));
   }
   void peek(Requester from, uint64_t token) override {
-    tell<&AwakeQueue::get>(false, from, token, true);
+    tell<&AwakeQueue::get>(false, from, token, true, std::string());
   }
   void stat(bool is_use, Requester from, uint64_t token) override {
     tell<&AwakeQueue::stat>(is_use, from, token);

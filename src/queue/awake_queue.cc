@@ -153,10 +153,11 @@ void AwakeQueue::cancel(ConsumerId consumer, Requester from, uint64_t token, boo
   answers_.reply_at_turn_end(from, token, {});
 }
 
-void AwakeQueue::get(bool no_ack, Requester from, uint64_t token, bool peek) {
-  if (intake_.waits_for_room()) return intake_.hold([=, this] { get(no_ack, from, token, peek); });
+void AwakeQueue::get(bool no_ack, Requester from, uint64_t token, bool peek, std::string host) {
+  if (intake_.waits_for_room())
+    return intake_.hold([=, this] { get(no_ack, from, token, peek, host); });
   auto_deletion_.note_use();
-  gets_.add({from, token, no_ack, peek, queue_.now_ceil_ms()});
+  gets_.add({from, token, no_ack, peek, queue_.now_ceil_ms(), std::move(host)});
   queue_.schedule();
 }
 

@@ -98,7 +98,7 @@ class AwakeQueue {
   void announce_acks(const CommitAcks& acks);
   void consume(ConsumeRequest request, uint64_t token);
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
-  void get(bool no_ack, Requester from, uint64_t token, bool peek);
+  void get(bool no_ack, Requester from, uint64_t token, bool peek, std::string host);
   void stat(bool is_use, Requester from, uint64_t token);
   void purge(Requester from, uint64_t token, const std::function<void(Purged)>& report, bool erase);
   void sync(Requester from, uint64_t token);

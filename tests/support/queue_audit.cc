@@ -70,7 +70,7 @@ class QueueAudit {
     expect(lane.log->fresh_count(), by_place[size_t(Place::fresh)], "fresh messages");
     for (const Place place : {Place::due, Place::requeued, Place::paced})
       expect(lane.came_back().count(place), by_place.at(size_t(place)), "messages in a place");
-    for (const Past past : {Past::none, Past::delivered, Past::suspect})
+    for (const Past past : {Past::none, Past::delivered})
       expect(lane.came_back().count(past), by_past.at(size_t(past)), "messages with a past");
     if (lane.came_back().empty()) expect(lane.ready_bytes(), lane.log->fresh_bytes(), "bytes");
     for (const SparseMap* places : {&lane.due_out_, &lane.paced_out_}) {
@@ -89,9 +89,6 @@ class QueueAudit {
     out_ += is_out;
     if (ready) {
       expect(state == RecordState::held, 1, "the log holds a message that came back");
-      const Flow* flow = parts_.queue.flow;
-      expect(ready->past == Past::suspect,
-             flow && flow->suspects_.contains(message_id(lane.number, position)), "a suspect");
     } else if (state == RecordState::fresh) {
       ready = ReadyRun{.run = {position, 1}, .place = Place::fresh};
     } else if (!is_out) {
@@ -119,7 +116,6 @@ class QueueAudit {
     expect(member.state == Member::unacked, 0, "a member is unacknowledged");
     if (!ready || ready->place == Place::fresh) return;
     expect(member.is_new, ready->past == Past::none, "a member is new");
-    expect(member.suspect, ready->past == Past::suspect, "a member is a suspect");
     expect(member.paced, ready->place == Place::paced, "a member is paced");
   }
 

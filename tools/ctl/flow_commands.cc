@@ -38,7 +38,7 @@ void show_flow(Session& session, const FlowCall& call) {
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
   for (const char* key :
        {"paused", "groups", "groups_halted", "groups_planned", "groups_breaker_open", "exceptions",
-        "without_key", "held_back", "unsorted", "suspects"})
+        "workers_failing", "without_key", "held_back", "unsorted", "suspects"})
     std::cout << key << ": " << cell(flow[key]) << "\n";
   Json& breaker = flow["breaker"];
   spell_out_times(breaker);

@@ -39,6 +39,7 @@ enum class ConcernKind : uint8_t {
   losing,
   unroutable,
   breaker,
+  worker,
   stuck,
   halted,
   overtaken,
@@ -58,10 +59,10 @@ enum class ConcernKind : uint8_t {
 inline const char* name_of(ConcernKind kind) {
   constexpr std::array kNames{
       "alarm",      "cluster",   "notifications", "link",         "schedule",  "dropped",
-      "lost",       "deletion",  "losing",        "unroutable",   "breaker",   "stuck",
-      "halted",     "overtaken", "no_stream",     "feed_stopped", "no_target", "no_key",
-      "planned",    "paused",    "dead_letters",  "no_consumer",  "backlog",   "failing",
-      "unrecorded", "hidden"};
+      "lost",       "deletion",  "losing",        "unroutable",   "breaker",   "worker",
+      "stuck",      "halted",    "overtaken",     "no_stream",    "feed_stopped", "no_target",
+      "no_key",     "planned",   "paused",        "dead_letters", "no_consumer",  "backlog",
+      "failing",    "unrecorded", "hidden"};
   return kNames.at(static_cast<size_t>(kind));
 }
 
@@ -89,7 +90,7 @@ struct Concern {
   std::string link_queue{};       // the queue that a link serves
   uint64_t backlog = 0;           // of its queue
   uint64_t failed = 0, died = 0;  // the deliveries and the messages, since it began
-  std::string worker{};           // the one that is stuck
+  std::string worker{};           // the one that is stuck or fails
   Shown shown = Shown::everywhere;
   bool is_muted = false;  // It would need action otherwise.
 };

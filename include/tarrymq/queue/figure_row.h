@@ -88,6 +88,8 @@ enum class Figure : uint8_t {
   groups_halted,
   groups_planned,
   groups_breaker_open,
+  tenants_down_ms,
+  workers_failing,
   breaker_open,
   paused,
   held_back,

@@ -88,6 +88,7 @@ struct BreakerLook {
 struct FlowLook {
   bool rate_reached = false;  // Ready messages wait for the queue's rate.
   BreakerLook breaker{};
+  std::string failing_workers{};  // the first few, as in "'NAME' on HOST, 'NAME' on HOST"
   uint64_t without_key = 0;  // Messages of a queue with groups. Many suggest a wrong `group_by`.
 };
 

@@ -90,7 +90,7 @@ class QueueHandle {
   virtual void grant(ConsumerId consumer, uint32_t credits) = 0;
 
   /// Takes one message. Consumers that have room are served first.
-  virtual void get(bool no_ack, Requester from, uint64_t token) = 0;
+  virtual void get(bool no_ack, Requester from, uint64_t token, std::string_view host = {}) = 0;
   /// Works like get(), but does not count as a delivery. The caller must settle the message with
   /// Outcome::put_back.
   virtual void peek(Requester from, uint64_t token) = 0;

@@ -96,6 +96,7 @@ struct ConsumeRequest {
   std::string arguments{};       // The encoded field table. It may be empty.
   std::string name{};            // Names the consumer in the history of a failed message.
   std::shared_ptr<const SharedPrefetch> shared_prefetch{};  // Without it, the channel seems full.
+  std::string host{};                                       // The client's address.
 };
 
 /// The deliveries that a deadline has taken from a consumer, and that it has yet to answer. They

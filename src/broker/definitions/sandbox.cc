@@ -41,7 +41,7 @@ class HollowQueue final : public QueueHandle {
   void set_paused(ConsumerId, bool) override {}
   void set_channel_limited(ConsumerId, bool) override {}
   void grant(ConsumerId, uint32_t) override {}
-  void get(bool, Requester, uint64_t) override {}
+  void get(bool, Requester, uint64_t, std::string_view) override {}
   void peek(Requester, uint64_t) override {}
   void stat(bool, Requester, uint64_t) override {}
   void purge(Requester, uint64_t, std::function<void(Purged)>, bool) override {}

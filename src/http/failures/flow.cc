@@ -51,6 +51,9 @@ Json held_json(const FlowInfo& info, TimeOfDay day) {
   if (info.numbers[Figure::groups_halted] > 0)
     return groups(Figure::groups_halted) +
            " halted until an operator redelivers or removes the message that failed.";
+  if (!info.look.failing_workers.empty())
+    return "Only probes go to " + printable(info.look.failing_workers) +
+           ", because jobs fail there that other workers finish.";
   if (info.numbers[Figure::groups_breaker_open] > 0)
     return groups(Figure::groups_breaker_open) + " held by an open breaker until a probe succeeds.";
   if (info.numbers[Figure::groups_planned] > 0)
@@ -92,6 +95,7 @@ Json flow_json(const FlowInfo& info, TimeOfDay day) {
            {"groups_halted", info.numbers[Figure::groups_halted]},
            {"groups_planned", info.numbers[Figure::groups_planned]},
            {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
+           {"workers_failing", info.numbers[Figure::workers_failing]},
            {"without_key", info.look.without_key},
            {"held_back", info.numbers[Figure::held_back]},
            {"unsorted", info.numbers[Figure::unsorted]},

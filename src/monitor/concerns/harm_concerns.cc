@@ -68,13 +68,32 @@ bool add_breaker(const WatchedQueue& one, const TakeConcern& take) {
   // A breaker that the count of causes has missed has only just opened.
   const uint64_t opened_ms = cause != nullptr ? cause->breaker_since_ms : one.terms.now_ms;
   concern.since_ms = concern.since_ms != 0 ? std::min(concern.since_ms, opened_ms) : opened_ms;
+  // Some tenant is always down. That matters if the user has said so, or if nobody succeeds.
+  if (const uint64_t down_ms = numbers[Figure::tenants_down_ms]; down_ms != 0 && !is_whole) {
+    const uint64_t age_ms = wait_of(numbers, one.terms.now_ms, one.terms.may_be_held);
+    concern.needs_action = age_ms >= one.terms.max_wait_ms.value_or(UINT64_MAX) ||
+                           (groups > 1 && one.watch.acked_ms < down_ms);
+    if (!concern.needs_action) concern.shown = Shown::in_list;
+  }
   take(std::move(concern));
+  return true;
+}
+
+bool add_workers(const WatchedQueue& one, const TakeConcern& take) {
+  const uint64_t count = one.queue.numbers[Figure::workers_failing];
+  if (count == 0) return false;
+  take({ConcernKind::worker, true,
+        counted(count, "worker fails jobs that others finish, and gets",
+                "workers fail jobs that others finish, and get") +
+            " only probes.",
+        count});
   return true;
 }
 
 void add_failures(const WatchedQueue& one, const TakeConcern& take) {
   const QueueNumbers& numbers = one.queue.numbers;
   const bool has_breaker = add_breaker(one, take);
+  if (add_workers(one, take) || has_breaker) return;
   const uint64_t recent_ms = one.terms.now_ms - std::min(one.terms.now_ms, kRecentMs);
   const auto retrying = one.failures.sum(QueueFailures::State::retrying, recent_ms, recent_ms);
   uint64_t count = 0;
@@ -85,7 +104,6 @@ void add_failures(const WatchedQueue& one, const TakeConcern& take) {
       counted(count, "message has failed and waits", "messages have failed and wait") +
       " for a retry.";
   const ShareGauge& gauge = one.watch.failures;
-  if (has_breaker) return;
   if (gauge.is_raised) {
     std::string text = gauge.good == 0 ? "All deliveries fail." : "Far more jobs fail than usual.";
     const CauseRow* cause = cause_of(one, gauge, QueueFailures::State::retrying);

@@ -88,7 +88,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
                     [self = shared_from_this(), later,
                      done = std::move(done)](const std::vector<StreamReaders>& streams) {
                       for (const StreamReaders& stream : streams) self->add_overtaken(stream);
-                      self->name_stuck_workers(later, done);
+                      self->name_workers(later, done);
                     });
   }
 
@@ -99,8 +99,9 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
     concern.vhost = name.first;
     concern.queue = name.second;
     apply_mute(monitor_, kQueueAlerts, concern.queue, concern);
-    if (concern.kind == ConcernKind::stuck && stuck_.size() < kNamedWorkersMax)
-      return stuck_.push_back(std::move(concern));
+    if ((concern.kind == ConcernKind::stuck || concern.kind == ConcernKind::worker) &&
+        unnamed_.size() < kNamedWorkersMax)
+      return unnamed_.push_back(std::move(concern));
     take_(std::move(concern));
   }
 
@@ -113,19 +114,23 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
     if (may_read(queue)) add({queue.vhost, queue.name}, std::move(concern));
   }
 
-  void name_stuck_workers(const Later& later, const std::function<void()>& done) {
-    if (stuck_.empty()) return done();
-    const auto name = [self = shared_from_this(), later, done](const std::string& worker) {
-      Concern concern = std::move(self->stuck_.back());
-      self->stuck_.pop_back();
-      concern.worker = worker;
-      if (!worker.empty()) concern.text += " The worker is '" + worker + "'.";
+  void name_workers(const Later& later, const std::function<void()>& done) {
+    if (unnamed_.empty()) return done();
+    const auto name = [self = shared_from_this(), later, done](const QueueLook& look) {
+      Concern concern = std::move(self->unnamed_.back());
+      self->unnamed_.pop_back();
+      if (concern.kind == ConcernKind::worker) {
+        concern.worker = look.flow.failing_workers;
+        if (!concern.worker.empty()) concern.text += " Check " + concern.worker + ".";
+      } else if (concern.worker = look.slowest_worker; !concern.worker.empty()) {
+        concern.text += " The worker is '" + concern.worker + "'.";
+      }
       self->take_(std::move(concern));
-      self->name_stuck_workers(later, done);
+      self->name_workers(later, done);
     };
     monitor_.broker.queues->look_at(
-        stuck_.back().vhost, stuck_.back().queue, [later, name](QueueLook look) {
-          later([name, worker = std::move(look.slowest_worker)] { name(worker); });
+        unnamed_.back().vhost, unnamed_.back().queue, [later, name](QueueLook look) {
+          later([name, look = std::move(look)] { name(look); });
         });
   }
 
@@ -364,7 +369,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
   const TakeConcern take_;
   std::map<Name, QueueFailures> failures_;
   std::vector<StreamReaders> overtaking_;
-  std::vector<Concern> stuck_;  // They wait for the names of their workers.
+  std::vector<Concern> unnamed_;  // They wait for the names of their workers.
   std::optional<std::set<std::pair<std::string, std::string>>> held_by_links_;
 };
 

@@ -42,6 +42,7 @@ std::string story_of_failures(const Incident& one) {
 /// A concern's own text is in the present tense. This returns null if that has to do.
 const char* past_tense_of(const Incident& one) {
   constexpr std::pair<std::string_view, const char*> kWords[] = {
+      {"worker", "A worker failed jobs that others finished."},
       {"stuck", "A worker was stuck."},
       {"halted", "Messages were halted."},
       {"no_stream", "The queue's stream did not exist."},
@@ -66,7 +67,10 @@ std::string Incident::story() const {
   std::string story = topic == kFailuresTopic ? story_of_failures(*this) : text;
   if (const char* past = past_tense_of(*this);
       past != nullptr && ended_ms != 0 && topic != kFailuresTopic) {
-    story = worker.empty() ? past : "The worker '" + worker + "' was stuck.";
+    story = past;
+    if (!worker.empty())
+      story = kind == "stuck" ? "The worker '" + worker + "' was stuck."
+                              : story + " It was " + worker + ".";
     if (waited > 0) story += " " + backlog_in_words(*this) + ".";
   } else if (ended_ms != 0 && !topic.empty() && topic != kFailuresTopic) {
     story.insert(0, "At the time: ");

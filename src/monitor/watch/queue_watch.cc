@@ -172,15 +172,33 @@ void QueueWatch::observe_jobs(const Moment& moment, const QueueNumbers& numbers,
   busy.observe(moment, {busy_ms, harm.stuck_ms != 0 || wait.was_alarming, false, longest_ms});
 }
 
+/// The oldest message says nothing while a tenant is down, so this estimates the wait of the
+/// `others` from how long there have been some, and from how many jobs were `acked` in this step.
+uint64_t QueueWatch::follow_other_tenants(const Moment& moment, uint64_t others, uint64_t acked) {
+  if (others == 0 || others_since_ms == 0) others_since_ms = others == 0 ? 0 : moment.now_ms;
+  if (others == 0) return 0;
+  return std::min(moment.now_ms - others_since_ms,
+                  acked == 0 ? UINT64_MAX : (moment.now_ms - moment.before_ms) * others / acked);
+}
+
 void QueueWatch::observe_wait(const Moment& moment, const QueueNumbers& numbers,
-                              const WatchTerms& terms, Harm& harm) {
+                              const WatchTerms& terms, uint64_t acked, Harm& harm) {
+  const bool has_tenants_down = numbers[Figure::tenants_down_ms] != 0;
+  const uint64_t ready = numbers[Figure::ready];
+  const uint64_t held =
+      has_tenants_down
+          ? std::min(ready, numbers[Figure::held_back] + numbers[Figure::groups_breaker_open])
+          : 0;
   // Other trouble has a finding of its own, which also stands for the backlog that it causes.
   const bool is_explained =
-      harm.is_failing || harm.stuck_ms + harm.looping_ms > 0 ||
-      numbers[Figure::breaker_open] != 0 ||
-      numbers[Figure::groups_breaker_open] + numbers[Figure::groups_halted] > 0;
+      harm.stuck_ms + harm.looping_ms > 0 ||
+      numbers[Figure::breaker_open] + numbers[Figure::groups_halted] > 0 ||
+      (!has_tenants_down && (harm.is_failing || numbers[Figure::groups_breaker_open] > 0));
   const bool is_paused = numbers[Figure::paused] != 0;
-  const uint64_t age_ms = terms.is_parked ? 0 : wait_of(numbers, moment.now_ms, terms.may_be_held);
+  uint64_t age_ms = terms.is_parked ? 0 : wait_of(numbers, moment.now_ms, terms.may_be_held);
+  const uint64_t others_ms =
+      follow_other_tenants(moment, has_tenants_down ? ready - held : 0, acked);
+  if (has_tenants_down) age_ms = std::min(age_ms, others_ms);
   const bool has_worker = numbers[Figure::consumers] + numbers[Figure::unacked] > 0;
   const uint64_t undone_ms = std::min(age_ms, moment.now_ms - std::max(acked_ms, resumed_ms));
   const uint64_t left_ms = numbers[Figure::consumer_left_ms];
@@ -193,8 +211,9 @@ void QueueWatch::observe_wait(const Moment& moment, const QueueNumbers& numbers,
   // does not end their absence.
   const uint64_t away_ms = absent_ms >= moment.patience_ms / 2 ? undone_ms : 0;
   const bool is_excused = is_explained || is_paused || away_ms > 0;
-  const uint64_t behind_ms = follow_backlog(
-      moment, messages_at_hand(numbers) + numbers[Figure::feed_backlog], is_excused ? 0 : age_ms);
+  const uint64_t behind_ms =
+      follow_backlog(moment, messages_at_hand(numbers) - held + numbers[Figure::feed_backlog],
+                     is_excused ? 0 : age_ms);
   const uint64_t patience_ms = allowance_at(moment) * moment.patience_ms;
   // With long jobs, a message may have to wait for one to end. Jobs that have only today become
   // long are no excuse. Batches differ in size.
@@ -239,7 +258,7 @@ Harm QueueWatch::observe(const QueueNumbers& numbers, const WatchTerms& terms) {
   harm.is_failing = failures.is_raised && now_ms >= failures.since_ms + moment.step_ms() / 3;
   if (loop_ms >= allowance_at(moment) * moment.patience_ms) harm.looping_ms = loop_ms;
   observe_jobs(moment, numbers, terms, harm);
-  observe_wait(moment, numbers, terms, harm);
+  observe_wait(moment, numbers, terms, more.acked, harm);
   return harm;
 }
 

@@ -9,7 +9,7 @@ namespace tarry {
 
 uint32_t Consumer::capacity() const {
   if (paused || !active || travelling_bytes >= kTravellingBytesMax) return 0;
-  const uint32_t most = room_in_prefetch();
+  const uint32_t most = std::min(room_in_prefetch(), allowance);
   return request.channel_limited ? std::min(most, credit) : most;
 }
 
@@ -20,7 +20,9 @@ ConsumerInfo Consumer::info() const {
           request.priority,        request.prefetch, request.arguments};
 }
 
-bool Consumer::would_take() const { return !paused && active && room_in_prefetch() > 0; }
+bool Consumer::would_take() const {
+  return !paused && active && allowance > 0 && room_in_prefetch() > 0;
+}
 
 bool Consumer::has_room() const {
   if (!request.channel_limited || credit > 0) return would_take();
@@ -126,6 +128,13 @@ std::optional<MessageHolder> Consumers::holder_of(uint8_t lane, const Position& 
   if (const auto* entry = gets_ ? gets_->find(lane, position) : nullptr)
     found = {"basic.get", "", entry->connection, 0, entry->since_ms};
   return found;
+}
+
+const DeliveryList::Entry* Consumers::delivery_of(ConsumerId id, uint8_t lane,
+                                                  const Position& position) {
+  Consumer* consumer = find(id);
+  const Workload* workload = consumer ? &consumer->workload : other_workload(id);
+  return workload ? workload->find(lane, position) : nullptr;
 }
 
 HeldMessages Consumers::held_by(ConnectionId connection) const {

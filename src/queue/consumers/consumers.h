@@ -27,6 +27,7 @@ struct Consumer {
   uint32_t outstanding = 0;    // deliveries that it has not settled
   uint32_t committing = 0;     // of those, the ones that a commit is about to settle
   uint32_t credit = 0;         // deliveries that its channel has granted, if it is channel-limited
+  uint32_t allowance = UINT32_MAX;  // A resting worker has 0, or 1 for a probe (flow-spec 49).
   bool credit_wanted = false;  // the channel has been asked for credit
   OverdueTags overdue;         // They are not in `outstanding`.
   Workload workload;           // It stays empty without acknowledgements.
@@ -93,17 +94,13 @@ class Consumers {
 
   size_t count() const { return all_.size(); }
   const std::list<Consumer>& all() const { return all_; }
+  std::list<Consumer>& all() { return all_; }
   bool idle() const { return all_.empty() && leavers_.empty() && !room_awaited(); }
   bool exclusive() const { return all_.size() == 1 && all_.front().request.exclusive; }
   /// The caller must make sure that an exclusive consumer is the only one.
   Consumer& add(ConsumeRequest request);
   Consumer* find(ConsumerId id);
   uint64_t added_count() const { return added_count_; }
-  /// Returns UINT64_MAX for one that has left.
-  uint64_t serial_of(ConsumerId id) const {
-    return by_id_.contains(id) ? by_id_.at(id)->serial : UINT64_MAX;
-  }
-  bool is_hung(ConsumerId id) const { return by_id_.contains(id) && by_id_.at(id)->overdue.hung; }
   /// A single active consumer is succeeded by the oldest one of the highest priority. That happens
   /// only when all its deliveries are settled, or those that come back would be out of order.
   void remove(ConsumerId id);
@@ -111,12 +108,17 @@ class Consumers {
   std::list<Consumer> take_all();
   /// `count` deliveries of a consumer that has left were settled.
   void settled_after_leaving(ConsumerId id, uint32_t count);
+  void allow(Consumer& consumer, uint32_t allowance) {
+    if (std::exchange(consumer.allowance, allowance) != allowance) refresh(consumer);
+  }
   void set_overdue(ConsumerId id, OverdueTags tags);
   /// Returns the name of a consumer that has unsettled deliveries, even if it has left.
   std::string_view name_of(ConsumerId id);
   /// Returns the workload of basic.get for the id 0, or of a consumer that has left, or null.
   Workload* other_workload(ConsumerId id);
   std::optional<MessageHolder> holder_of(uint8_t lane, const Position& position) const;
+  /// Returns the note of a delivery that is out, or null if it needs no acknowledgement.
+  const DeliveryList::Entry* delivery_of(ConsumerId id, uint8_t lane, const Position& position);
   HeldMessages held_by(ConnectionId connection) const;
   /// The earliest times of all workloads.
   struct Ages {

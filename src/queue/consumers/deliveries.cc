@@ -124,7 +124,6 @@ void Deliveries::run_pass() {
   pass_bytes_ = connection_memory.output.tight() ? kTightPassBytes : kPassBytes;
   const uint64_t allowed = connection_memory.output.left() / kShareOfFreeMemory;
   uint64_t dealt = 0;
-  refused_ = 0;
   blocked_ = dead_letters_.is_overloaded();
   while (!blocked_) {
     Consumer* consumer = consumers_.next();
@@ -133,7 +132,7 @@ void Deliveries::run_pass() {
       consumers_.set_aside(*consumer);  // note_arrived() brings it back.
       continue;
     }
-    if (served_.size() >= kConsumersPerPass + refused_ && !expiry_.has_ttl_zero()) [[unlikely]] {
+    if (served_.size() >= kConsumersPerPass && !expiry_.has_ttl_zero()) [[unlikely]] {
       wait_in_line();
       break;
     }
@@ -145,7 +144,6 @@ void Deliveries::run_pass() {
   }
   send_batches();
   if (blocked_ || in_line_ || !consumers_.next() || !has_deliverable()) return;
-  if (refused_ > 0 && dealt == 0) return;  // A settlement asks for the next turn.
   if (allowed > 0) return queue_.schedule();
   if (!memory_timer_.scheduled())
     queue_.schedule_at(memory_timer_, queue_.now_ms() + kMemoryRetryMs);
@@ -156,7 +154,7 @@ void Deliveries::run_pass() {
 bool Deliveries::come_first(bool before_pass) {
   const Flow* flow = queue_.flow && !queue_.flow->lets_all_pass() ? queue_.flow : nullptr;
   const bool offers =
-      before_pass || (lanes_.unpaced() > 0 && refused_ == 0 &&
+      before_pass || (lanes_.unpaced() > 0 &&
                       (!flow || flow->may_deliver() || flow->delivers_soon(awaited_, syncs_)));
   if (!offers || !consumers_.any_has_room()) {
     if (std::exchange(round_ends_ms_, 0) != 0) first_timer_.cancel();
@@ -203,12 +201,10 @@ void Deliveries::serve(Consumer& consumer) {
   if (consumer.batch.empty() && most > 0) served_.push_back(consumer.id());
 
   uint32_t count = 0;
-  bool refused = false;
   while (count < most && !blocked_ && consumer.batch_bytes < pass_bytes_) {
     if (chooses) [[unlikely]] {
       const uint32_t taken = take_in_turns(consumer, most - count);
-      count += taken > 0 ? taken : take_chosen(consumer, refused);
-      if (refused) break;
+      count += taken > 0 ? taken : take_chosen(consumer);
       continue;
     }
     Lane* lane = lanes_.highest_ready();
@@ -222,12 +218,13 @@ void Deliveries::serve(Consumer& consumer) {
     }
   }
   if (queue_.flow && !chooses)
-    queue_.flow->note_calm_deliveries(std::span(consumer.batch).last(count), consumer);
+    queue_.flow->note_calm_deliveries(std::span(consumer.batch).last(count));
+  if (consumer.allowance == 1 && count > 0) [[unlikely]]
+    queue_.flow->note_probe_of(consumer);
   consumer.outstanding += std::min(count, UINT32_MAX - consumer.outstanding);
   if (consumer.request.channel_limited) consumer.credit -= count;
   consumers_.refresh(consumer);
-  refused_ += refused;
-  if (consumer.batch_bytes >= pass_bytes_ || refused) {
+  if (consumer.batch_bytes >= pass_bytes_) {
     consumers_.set_aside(consumer);
   } else if (consumers_.next() == &consumer) {
     consumers_.rotate(consumer);
@@ -366,19 +363,15 @@ uint32_t Deliveries::take_in_turns(Consumer& consumer, uint32_t most) {
   for (const Delivery& one : taken) {
     if (!all_passed || log.wants_notes_from(one.position)) lane->note_delivery(one.position, 0);
   }
-  flow.note_calm_deliveries(taken, consumer);
+  flow.note_calm_deliveries(taken);
   return count;
 }
 
-/// `refused` is set if others may get a message, but this consumer's connection may not.
-bool Deliveries::take_chosen(Consumer& consumer, bool& refused) {
-  const ConnectionId connection = consumer.request.from.connection;
+bool Deliveries::take_chosen(Consumer& consumer) {
   Pick pick;
-  const Fetch fetch = queue_.flow->next(connection, pick);
-  refused = fetch == Fetch::none && queue_.flow->may_deliver();
-  blocked_ = fetch != Fetch::ok && !refused;
-  if (fetch != Fetch::ok || !take_head(*pick.lane, pick.head, consumer)) return false;
-  queue_.flow->note_handed_out(pick, connection, consumer.id());
+  blocked_ = queue_.flow->next(pick) != Fetch::ok;
+  if (blocked_ || !take_head(*pick.lane, pick.head, consumer)) return false;
+  queue_.flow->note_handed_out(pick);
   return true;
 }
 

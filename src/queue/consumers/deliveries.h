@@ -70,7 +70,7 @@ class Deliveries {
   uint32_t take_returns(Lane& lane, Consumer& consumer, uint32_t most);
   bool take_one(Lane& lane, Consumer& consumer);
   uint32_t take_in_turns(Consumer& consumer, uint32_t most);
-  bool take_chosen(Consumer& consumer, bool& refused);
+  bool take_chosen(Consumer& consumer);
   bool take_head(Lane& lane, Head& head, Consumer& consumer);
   bool is_early(Lane& lane, Head& head);
   void kill_expired(Lane& lane, Head& head);
@@ -102,7 +102,6 @@ class Deliveries {
   std::vector<ConsumerId> served_;  // have something in their batch
   Fifo<std::string> error_texts_;   // the batches point at these
   uint64_t pass_bytes_ = 0;         // what one consumer may get
-  size_t refused_ = 0;              // consumers whose connections may get nothing at present
   bool blocked_ = false;            // the next message has to wait; a turn follows when it can go
 };
 

@@ -18,7 +18,8 @@ void Gets::refuse_all(const QueueReply& reply) {
 
 Fetch Gets::find(Request& request, Pick& pick) {
   if (Flow* flow = request.peek ? nullptr : queue_.flow) {
-    const Fetch fetch = flow->next(request.from.connection, pick);
+    if (!flow->may_get(request.from.connection, request.host)) return Fetch::none;
+    const Fetch fetch = flow->next(pick);
     if (fetch != Fetch::none) return fetch;
     // A rejected message keeps its place in its group until its record has been read.
     const bool waits = retries_.has_undecided_from(request.asked_ms) ||
@@ -61,7 +62,7 @@ void Gets::hand_out(const Request& request, Pick& pick) {
   Head& head = pick.head;
   const Fetched& fetched = head.fetched;
   lane.hand_out(head, request.peek);
-  if (queue_.flow && !request.peek) queue_.flow->note_handed_out(pick, request.from.connection, {});
+  if (queue_.flow && !request.peek) queue_.flow->note_got(pick, request.from.connection);
   if (request.no_ack) {
     queue_.counts.add(Figure::got_no_ack);
   } else {

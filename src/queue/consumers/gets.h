@@ -18,6 +18,7 @@ class Gets {
     bool no_ack = false;
     bool peek = false;   ///< It does not count as a delivery, and Flow does not apply.
     uint64_t asked_ms = 0;
+    std::string host{};
     uint8_t syncs = 0;   ///< Flow::delivers_soon() uses these two.
     Ticket awaited = 0;
   };

@@ -93,6 +93,12 @@ void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   queue_.refresh_time();
   if ((outcome > Outcome::auto_ack && (queue_.flow || looks::is_look(queue_, false))) ||
       queue_.withdrawals) [[unlikely]] {
+    for (const SettleRun& run : queue_.flow ? runs : runs.first(0)) {
+      if (const Ending ending = ending_of(outcome, run); ending.lost) {
+        queue_.flow->begin_loss(runs, ending.orderly);
+        break;
+      }
+    }
     for (const SettleRun& run : runs)
       settle_each(is_look(outcome, run) ? Outcome::cut_off : outcome, run);
   } else {
@@ -209,20 +215,24 @@ inline DeliveryEnd Settlement::end_of(Outcome outcome, const SettleRun& settled,
   return end;
 }
 
-/// Splits the run where the fate of its messages changes.
-void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
+Ending Settlement::ending_of(Outcome outcome, const SettleRun& settled) {
   const bool undone = outcome >= Outcome::cut_off;
   const bool orderly = outcome == Outcome::stopped ||
                        ((outcome == Outcome::reject_requeue || outcome == Outcome::nack_requeue ||
                          outcome == Outcome::recovered) &&
                         has_cancelled(settled));
   const bool lost = orderly || outcome == Outcome::channel_closed || outcome == Outcome::timed_out;
-  Ending ending{.success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
-                .comes_back = outcome > Outcome::auto_ack && outcome != Outcome::drop && !undone,
-                .failure = retries_.delays(outcome),
-                .lost = lost,
-                .by_consumer = !lost && !undone,
-                .orderly = orderly};
+  return {.success = outcome == Outcome::ack || outcome == Outcome::auto_ack,
+          .comes_back = outcome > Outcome::auto_ack && outcome != Outcome::drop && !undone,
+          .failure = retries_.delays(outcome),
+          .lost = lost,
+          .by_consumer = !lost && !undone,
+          .orderly = orderly};
+}
+
+/// Splits the run where the fate of its messages changes.
+void Settlement::settle_each(Outcome outcome, const SettleRun& settled) {
+  Ending ending = ending_of(outcome, settled);
   SettleRun rest = settled;
   Return how;
   for (uint32_t i = 0, same = 0; i < settled.run.count; ++i, ++same) {
@@ -282,6 +292,7 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
   end.withdrawn = how.withdrawn;
   end.free = how.free || cut_off;
   end.delayed = how.delayed && !cut_off;
+  end.least_delay_ms = how.least_delay_ms;
   SettleRun rest = settled;
   // Neighbours with one counter may differ in their failures.
   const bool may_differ = queue_.identity.type == QueueType::quorum && settled.counter > 0;
@@ -321,7 +332,7 @@ void Settlement::settle(OwnWord word) {
   end.free = how.free || word.free;
   // The consumer asks for a retry explicitly, so x-delayed-retry-type does not apply. A delay that
   // the session has accepted holds even if retries have been turned off since.
-  end.delayed = settings.retry_enabled || word.delay_ms;
+  end.delayed = (counts && !how.withdrawn ? how.delayed : settings.retry_enabled) || word.delay_ms;
   carry_out(count_settled(settled, outcome), settled, end, &word);
 }
 

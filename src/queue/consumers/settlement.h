@@ -99,6 +99,7 @@ class Settlement {
   bool has_cancelled(const SettleRun& settled);
   void settle_run(Outcome outcome, const SettleRun& settled, Return how);
   bool is_look(Outcome outcome, const SettleRun& settled);
+  Ending ending_of(Outcome outcome, const SettleRun& settled);
   void settle_each(Outcome outcome, const SettleRun& settled);
   Return weigh(const SettleRun& settled, const Position& position, Ending ending,
                std::string_view error = {});

@@ -63,7 +63,6 @@ class QueueContext {
   LetterWatcher* letter_watcher = nullptr;
   const Withdrawals* withdrawals = nullptr;  // Without it, no message is withdrawn.
   Expiry* expiry = nullptr;
-  const SparseMap* suspects = nullptr;  // of the flow, by message_id()
   /// The audit of the tests compares these with the logs, and resets them.
   struct {
     uint32_t stored = 0;

@@ -4,21 +4,35 @@
 #include <cstdint>
 #include <optional>
 
-#include "queue/ready/came_back.h"
 #include "tarrymq/queue/flow.h"
 
 namespace tarry {
 
-/// The times of a breaker (flow-spec 21 to 25). Its owner counts the streak that opens it. Zeros
-/// are a closed breaker.
+/// The breaker of a queue, a group or a worker (flow-spec 19 to 25). Its owner counts the streak
+/// that opens it. Zeros are a closed breaker.
 class Breaker {
  public:
   /// The best message that is ready for a probe. A fresh one has never been delivered.
   enum class Candidate : uint8_t { old, newcomer, fresh };
 
+  Breaker() = default;
   bool is_open() const { return opened_ms_ != 0; }
   uint64_t opened_ms() const { return opened_ms_; }
+  uint32_t probes() const { return probes_; }
+  /// Returns the length of the streak that opens it.
+  uint32_t threshold(const FlowSettings& settings) const {
+    return settings.breaker_failures + tolerance_;
+  }
   void open(uint64_t now_ms) { opened_ms_ = since_ms_ = now_ms; }
+  void close() { *this = Breaker(tolerance_); }
+  /// A streak that ends in a success shows that such streaks are no outage here.
+  void note_successes(const FlowSettings& settings, uint64_t streak, uint64_t count) {
+    constexpr uint64_t kToleranceMax = 35, kStepMax = 4;
+    if (streak + tolerance_ + opened_ms_ == 0) return;
+    const uint64_t step = std::min<uint64_t>(settings.breaker_failures - 1, kStepMax);
+    const uint64_t sum = tolerance_ + step * streak;
+    *this = Breaker(static_cast<uint8_t>(std::min(sum - std::min(sum, count), kToleranceMax)));
+  }
   /// Returns true while the returns under it are free.
   bool spares(const FlowSettings& settings, uint64_t now_ms) const {
     return is_open() && now_ms < opened_ms_ + settings.breaker_hold_max_ms;
@@ -45,22 +59,20 @@ class Breaker {
   bool probes_newest() const { return probes_ % 2 == 0; }
   /// Without a new message, probes take turns among so many kinds of the others (flow-spec 23).
   size_t kind_to_probe(size_t kinds) const { return turn_ % kinds; }
-  bool probes_suspect() const { return probe_was_old_ && !probe_was_suspect_; }
 
   /// `is_old` is true if no new message could have gone instead.
-  void note_delivery(uint64_t message, uint64_t now_ms, Past past, bool is_old) {
+  void note_delivery(uint64_t message, uint64_t now_ms, bool is_new, bool is_old) {
     const bool is_newcomer = newcomer() == message;
     // A closed one counts for the probes of its queue.
-    if (is_old && past != Past::suspect && !is_newcomer) ++turn_;
+    if (is_old && !is_newcomer) ++turn_;
     if (!is_open()) return;
-    probe_was_suspect_ = past == Past::suspect;
     probe_ = message;
     probe_out_ = true;
     since_ms_ = now_ms;
     ++probes_;
     if (is_newcomer) return void(--newcomer_turns_);
     probe_was_old_ = is_old;
-    if (past != Past::none) return;
+    if (!is_new) return;
     newcomer_ = message;
     newcomer_turns_ = kNewcomerTurns;
   }
@@ -75,13 +87,15 @@ class Breaker {
  private:
   static constexpr uint8_t kNewcomerTurns = 2;
 
+  explicit Breaker(uint8_t tolerance) : tolerance_(tolerance) {}
+
   uint64_t opened_ms_ = 0;
   uint64_t since_ms_ = 0;  // when it opened, or when the latest probe was sent or settled
   uint64_t probe_ = 0;     // the message_id() of that probe
   uint64_t newcomer_ = 0;  // likewise
   uint32_t probes_ = 0;
-  uint8_t turn_ = 0, newcomer_turns_ = 0;
-  bool probe_out_ : 1 = false, probe_was_old_ : 1 = false, probe_was_suspect_ : 1 = false;
+  uint8_t turn_ = 0, newcomer_turns_ = 0, tolerance_ = 0;
+  bool probe_out_ : 1 = false, probe_was_old_ : 1 = false;
 };
 
 }  // namespace tarry

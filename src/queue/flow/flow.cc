@@ -8,13 +8,17 @@
 #include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/private_log.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry {
 namespace {
 
+constexpr Rate kTrialRate{1, 1000, 50};  // flow-spec 23
+
 struct FlowFigures {
   GroupTurns::Counts counts{};
-  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0;
+  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0, workers = 0;
+  bool has_tenants = false;
 };
 
 void publish(QueueFigures& figures, const FlowFigures& flow) {
@@ -27,6 +31,10 @@ void publish(QueueFigures& figures, const FlowFigures& flow) {
   figures.set(Figure::unsorted, flow.unsorted);
   figures.set(Figure::suspects, flow.suspects);
   figures.set(Figure::held_back, flow.held_back);
+  figures.set(Figure::workers_failing, flow.workers);
+  figures.set(Figure::tenants_down_ms, flow.has_tenants && flow.counts.breakers_open > 0
+                                           ? flow.counts.breakers_since_ms
+                                           : 0);
 }
 
 bool has_ready_newcomer(const Lanes& lanes, const Breaker& breaker) {
@@ -34,28 +42,6 @@ bool has_ready_newcomer(const Lanes& lanes, const Breaker& breaker) {
   const Lane* lane = message ? lanes.find(lane_of_message(*message)) : nullptr;
   const auto ready = lane ? lane->came_back().find(position_of_message(*message)) : std::nullopt;
   return ready && ready->past == Past::delivered && ready->place != Place::paced;
-}
-
-/// Suspects take turns by lane and position, beginning behind the one that has failed last.
-Fetch next_suspect(Lanes& lanes, uint64_t last_failed, Pick& pick) {
-  const auto last = std::pair(lane_of_message(last_failed), position_of_message(last_failed));
-  std::optional<std::tuple<bool, uint8_t, Position>> best;
-  const auto offer = [&](const Lane& lane, Place place, CameBack::Key from) {
-    const auto suspect = lane.came_back().first(place, kSuspects, from);
-    if (!suspect) return;
-    const std::tuple one(std::pair(lane.number, suspect->run.first) <= last, lane.number,
-                         suspect->run.first);
-    if (!best || one < *best) best = one;
-  };
-  for (const Lane* lane : lanes.all()) {
-    for (const Place place : {Place::due, Place::requeued, Place::paced}) {
-      offer(*lane, place, {ReadyRun::kByPosition, 0});
-      offer(*lane, place, {ReadyRun::kByPosition, position_key(last.second) + 1});
-    }
-  }
-  if (!best) return Fetch::none;
-  pick.lane = &lanes.at(std::get<uint8_t>(*best));
-  return pick.lane->head_at(std::get<Position>(*best), pick.head);
 }
 
 Fetch next_new(Lane& lane, bool newest, Head& head) {
@@ -79,9 +65,9 @@ Fetch next_old_probe(Lanes& lanes, const Breaker& breaker, Pick& pick) {
   std::vector<std::pair<Lane*, Position>> kinds;
   for (size_t i = lanes.all().size(); i-- > 0;) {
     Lane* lane = lanes.all()[i];
+    const CameBack& back = lane->came_back();
     for (const auto& one :
-         {lane->came_back().first(Place::due, kNoSuspects),
-          lane->came_back().first(Place::requeued, kNoSuspects), lane->next_paced(kNoSuspects)}) {
+         {back.first(Place::due), back.first(Place::requeued), lane->next_paced()}) {
       if (one) kinds.emplace_back(lane, one->run.first);
     }
   }
@@ -91,41 +77,34 @@ Fetch next_old_probe(Lanes& lanes, const Breaker& breaker, Pick& pick) {
 }
 
 /// Finds the message of the wanted kind while no group has a say, which needs no index.
-/// Only Want::suspect gives a suspect.
-Fetch next_ungrouped(Lanes& lanes, const Suspects& suspects, const Breaker& breaker, Want want,
-                     Pick& pick) {
-  if (want == Want::suspect) return next_suspect(lanes, suspects.last_failed(), pick);
+Fetch next_ungrouped(Lanes& lanes, const Breaker& breaker, Want want, Pick& pick) {
   for (size_t i = lanes.all().size(); i-- > 0;) {
     Lane& lane = *(pick.lane = lanes.all()[i]);
     Fetch fetch = Fetch::none;
     if (want != Want::usual) fetch = next_new(lane, want == Want::newest_new, pick.head);
-    if (fetch == Fetch::none && !is_probe(want)) fetch = lane.head(pick.head, kNoSuspects);
+    if (fetch == Fetch::none && !is_probe(want)) fetch = lane.head(pick.head);
     if (fetch != Fetch::none) return fetch;
   }
   if (!is_probe(want)) return Fetch::none;
   const Fetch fetch = next_old_probe(lanes, breaker, pick);
-  return fetch != Fetch::none ? fetch : next_ungrouped(lanes, suspects, breaker, Want::usual, pick);
+  return fetch != Fetch::none ? fetch : next_ungrouped(lanes, breaker, Want::usual, pick);
 }
 
 }  // namespace
 
-Flow::Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& consumers)
+Flow::Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, Consumers& consumers)
     : queue_(queue),
       lanes_(lanes),
       work_(work),
-      pages_(queue.home.impl().scratch),
-      suspects_(queue, consumers) {
+      consumers_(consumers),
+      pages_(queue.home.impl().scratch) {
   queue_.flow = this;
-  queue_.suspects = &suspects_.all();
 }
 
 Flow::~Flow() {
   queue_.flow = nullptr;
-  queue_.suspects = nullptr;
-  for (Lane* lane : lanes_.all()) {
-    lane->report_changes(false);
-    lane->forget_suspects();
-  }
+  workers_.end_rests();
+  for (Lane* lane : lanes_.all()) lane->report_changes(false);
   publish(queue_.figures(), {});
   if (groups_) {
     groups_.reset();
@@ -139,12 +118,10 @@ void Flow::configure() {
   const FlowSettings& now = settings();
   if (now.breaker_failures == 0) {
     close_breaker();
+    workers_.end_rests();
     has_succeeded_ = false;
   }
-  if (now.isolate_suspects != before.isolate_suspects) {
-    for (Lane* lane : lanes_.all()) lane->forget_suspects();
-    suspects_.reset(now.isolate_suspects);
-  }
+  if (!now.isolate_suspects) crashes_.clear();
   const auto ordered = [](const FlowSettings& one) { return one.group_order != GroupOrder::none; };
   if (now.group_by != before.group_by || ordered(now) != ordered(before)) {
     start_index();
@@ -178,7 +155,7 @@ void Flow::lose_index(const std::string& why) {
 }
 
 void Flow::purge() {
-  suspects_.forget_purged(lanes_);
+  crashes_.follow_all(lanes_);
   if (groups_) start_index();
 }
 
@@ -198,8 +175,8 @@ bool Flow::follow_changes() {
     if (!lane->has_changes()) continue;
     changed = true;
     for (const Run& run : lane->changes()) {
-      for (uint32_t i = 0; i < run.count && suspects_.has_losses(); ++i)
-        suspects_.follow(*lane, nth_of(run, i));
+      for (uint32_t i = 0; i < run.count && !crashes_.empty(); ++i)
+        crashes_.follow(lanes_, message_id(lane->number, run.first) + i);
     }
     with_groups([&](Groups& groups) { groups.follow(*lane, lane->changes()); });
     lane->clear_changes();
@@ -223,14 +200,16 @@ void Flow::prepare() {
     groups.sort();
   });
   find_newcomer();
-  suspects_.begin_pass();
+  if (judges_workers()) workers_.prepare();
   loads_before_pass_ = pages_.loads();
 }
 
 /// Returns 0 if the queue as a whole may deliver, and otherwise the time at which it may.
 uint64_t Flow::held_until_ms() const {
-  return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(),
-                   breaker_.wait_until_ms(settings(), queue_.now_ms(), best_probe())});
+  uint64_t probe_ms = probe_wait_ms();
+  if (probe_ms != 0 && groups_ && groups_->turns().has_untried())
+    probe_ms = std::min(probe_ms, trials_.wait_until_ms(kTrialRate, queue_.time()));
+  return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(), probe_ms});
 }
 
 Breaker::Candidate Flow::best_probe() const {
@@ -243,26 +222,18 @@ bool Flow::has_new_probe() const {
   return breaker_.is_open() && (groups_ ? groups_->turns().has_new() : lanes_.new_count() > 0);
 }
 
-bool Flow::has_failed(uint64_t message) const { return std::ranges::count(failed_, message) > 0; }
-
 bool Flow::may_deliver() const {
   if (held_until_ms() != 0) return false;
   const Groups* groups = deciding_groups();
-  return groups ? groups->may_deliver() : lanes_.highest_ready() || lanes_.suspect_count() > 0;
+  return groups ? groups->may_deliver() : lanes_.highest_ready() != nullptr;
 }
 
 Deliverable Flow::deliverable() const {
   const uint64_t ready = lanes_.ready();
-  Deliverable now;
+  Deliverable now{ready, ready == 0};
   const Groups* groups = deciding_groups();
-  if (groups) {
-    now.messages = std::min(ready, groups_->turns().counts().deliverable);
-    now.starved = !groups_->turns().has_turn_besides_suspects();
-  } else {
-    const uint64_t others = ready - lanes_.suspect_count();
-    now.messages = std::min(ready, others + 1);
-    now.starved = others == 0;
-  }
+  if (groups)
+    now = {std::min(ready, groups->turns().counts().deliverable), !groups->turns().has_turn()};
   if (breaker_.is_open()) {
     now.messages = std::min<uint64_t>(now.messages, 1);
     now.starved = !has_new_probe();
@@ -295,85 +266,59 @@ uint64_t Flow::deliverable_with(uint64_t outside) const {
   return std::min({count, ready, flow.rate ? in_a_second(*flow.rate) : ready});
 }
 
-/// While the breaker is open, suspects take turns with the other old messages (flow-spec 23).
-bool Flow::suspect_waits() const {
-  const bool yields =
-      breaker_.is_open() && (!breaker_.probes_suspect() || best_probe() != Breaker::Candidate::old);
-  if (deciding_groups()) {
-    const GroupTurns& turns = groups_->turns();
-    return turns.has_suspect() && !(yields && turns.has_turn_besides_suspects());
-  }
-  const uint64_t ready = lanes_.suspect_count();
-  return ready > 0 && !(yields && lanes_.unpaced() > ready);
-}
-
-Fetch Flow::next(ConnectionId connection, Pick& pick) {
+Fetch Flow::next(Pick& pick) {
   follow_changes();
   if (held_until_ms() != 0) return Fetch::none;
-  if (deciding_groups() && has_read_enough()) {
-    queue_.schedule();
-    return Fetch::pending;
-  }
-  using Access = Suspects::Access;
-  const bool suspect = suspect_waits();
-  const Access access =
-      settings().isolate_suspects ? suspects_.access_of(connection, suspect) : Access::all;
-  if (access == Access::none) return Fetch::none;
-  if (access == Access::suspects) return find(Want::suspect, pick);
   Want want = failed_.empty() ? Want::usual : Want::new_first;
-  if (breaker_.is_open()) want = breaker_.probes_newest() ? Want::newest_new : Want::oldest_new;
-  if (access != Access::all || (!suspect && (deciding_groups() || lanes_.suspect_count() == 0)))
-    return find(want, pick);
-  // A full disk cannot count a loss, so a message that kills the worker would block all others.
-  Fetch fetch = !suspect || queue_.disk_refuses() ? Fetch::none : find(Want::suspect, pick);
-  // Only other messages can show whether one that has just failed met an outage.
-  if (fetch == Fetch::pending ||
-      (fetch == Fetch::ok && (breaker_.is_open() || !has_failed(pick.message()))))
-    return fetch;
-  fetch = find(want, pick = {});
-  return fetch == Fetch::none ? find(Want::suspect, pick) : fetch;
-}
-
-Fetch Flow::find(Want want, Pick& pick) {
-  if (!deciding_groups()) return next_ungrouped(lanes_, suspects_, breaker_, want, pick);
+  if (breaker_.is_open())
+    want = breaker_.probes_newest() || probe_wait_ms() != 0 ? Want::newest_new : Want::oldest_new;
+  if (!deciding_groups()) return next_ungrouped(lanes_, breaker_, want, pick);
   Fetch fetch = Fetch::pending;
-  with_groups([&](Groups& groups) { fetch = groups.next(want, pick); });
+  has_read_enough() ? queue_.schedule()
+                    : void(with_groups([&](Groups& groups) { fetch = groups.next(want, pick); }));
   return fetch;
 }
 
-void Flow::note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer) {
+void Flow::note_handed_out(const Pick& pick) {
   const uint64_t message = pick.message();
   if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
-  const bool is_old = pick.head.redelivered && !has_new_probe();
-  breaker_.note_delivery(message, queue_.now_ceil_ms(),
-                         past_of(!pick.head.redelivered, suspects_.contains(message)), is_old);
-  if (settings().isolate_suspects) suspects_.note_handed_out(message, connection, consumer);
+  if (probe_wait_ms() != 0 && groups_ && groups_->turns().has_untried()) {
+    trials_.spend(kTrialRate, queue_.time());
+  } else {
+    const bool is_new = !pick.head.redelivered;
+    breaker_.note_delivery(message, queue_.now_ceil_ms(), is_new, !is_new && !has_new_probe());
+  }
   with_groups([&](Groups& groups) { groups.note_handed_out(message); });
   groups_have_newcomer_ = false;
 }
 
-void Flow::note_calm_deliveries(std::span<const Delivery> deliveries, const Consumer& consumer) {
-  if (deliveries.empty()) return;
+void Flow::note_got(const Pick& pick, ConnectionId connection) {
+  note_handed_out(pick);
+  workers_.note_delivery(connection, nullptr, pick.message());
+}
+
+void Flow::note_probe_of(Consumer& consumer) {
+  const Delivery& probe = consumer.batch.back();
+  workers_.note_delivery(consumer.request.from.connection, &consumer,
+                         message_id(probe.lane, probe.position));
+}
+
+void Flow::note_calm_deliveries(std::span<const Delivery> deliveries) {
   for (const Delivery& one : deliveries) {
     if (one.redelivered)
-      breaker_.note_delivery(message_id(one.lane, one.position), queue_.now_ceil_ms(),
-                             Past::delivered, true);
+      breaker_.note_delivery(message_id(one.lane, one.position), queue_.now_ceil_ms(), false, true);
   }
-  if (!goes_by_groups()) {
-    with_groups([&](Groups& groups) {
-      for (const Delivery& one : deliveries)
-        groups.note_handed_out(message_id(one.lane, one.position));
-    });
-  }
-  if (settings().isolate_suspects) suspects_.count_handed_out(consumer, deliveries.size());
+  if (deliveries.empty() || goes_by_groups()) return;
+  with_groups([&](Groups& groups) {
+    for (const Delivery& one : deliveries)
+      groups.note_handed_out(message_id(one.lane, one.position));
+  });
 }
 
 /// Otherwise a program that gets messages until none is left would stop too early.
 bool Flow::delivers_soon(Ticket& ticket, uint8_t& syncs) const {
   constexpr uint8_t kSyncsMax = 4;  // Another settlement may come in during each.
-  if (!deciding_groups() || held_until_ms() != 0) return false;
-  // A suspect does not count, because the one who waits may not be allowed to take it.
-  if (groups_->may_deliver() && groups_->turns().has_turn_besides_suspects()) return false;
+  if (!deciding_groups() || held_until_ms() != 0 || groups_->may_deliver()) return false;
   if (!groups_->all_sorted() && !groups_->stalled()) return true;
   const Ticket awaited = groups_->turns().awaited_ticket();
   if (awaited != 0 && queue_.store.passed(ticket) && syncs < kSyncsMax) {
@@ -393,7 +338,7 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
     if (deciding_groups()) lane->pack();
   }
   uint64_t next_ms =
-      std::min(paused() ? settings().paused_until_ms : UINT64_MAX, suspects_.wake_ms());
+      std::min(paused() ? settings().paused_until_ms : UINT64_MAX, workers_.wake_ms());
   if (const uint64_t held_ms = messages > 0 ? held_until_ms() : 0)
     next_ms = std::min(next_ms, held_ms);
   if (groups_) next_ms = std::min(next_ms, groups_->turns().end_turn());
@@ -403,56 +348,94 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   const uint64_t sorted = !groups_ || groups_->all_sorted() ? messages : groups_->member_count();
   publish(queue_.figures(), {groups_ ? groups_->turns().counts() : GroupTurns::Counts{},
                              breaker_.is_open(), paused(), messages - std::min(messages, sorted),
-                             suspects_.count(), lanes_.ready() - deliverable_});
+                             crashes_.suspect_count(), lanes_.ready() - deliverable_,
+                             workers_.failing().size(), settings().takes_turns});
 }
 
-// -- Settlements and the queue's breaker
+// -- Settlements, and whose fault a failure is
+
+Workers::Worker* Flow::holder_of(ConsumerId consumer, uint8_t lane, const Position& position) {
+  if (const Consumer* one = consumers_.find(consumer))
+    return workers_.find(one->request.from.connection);
+  const auto* delivery = consumers_.delivery_of(consumer, lane, position);
+  return delivery ? workers_.find(delivery->connection) : nullptr;
+}
+
+void Flow::begin_loss(std::span<const SettleRun> runs, bool is_orderly) {
+  if (!settings().isolate_suspects) return;
+  Crashes::Loss loss{{}, queue_.now_ms(), is_orderly};
+  if (const auto* oldest = consumers_.delivery_of(runs[0].consumer, runs[0].lane, runs[0].run.first))
+    loss = {oldest->connection, std::min(oldest->since_ms, loss.since_ms), is_orderly};
+  if (const Workers::Worker* worker = workers_.find(loss.connection))
+    loss.settled_ms = worker->settled_ms;
+  crashes_.begin_loss(loss, runs);
+}
 
 Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId consumer,
                           Ending ending, std::string_view error) {
   const uint64_t message = message_id(lane, position);
-  const bool has_breaker = settings().breaker_failures > 0;
-  bool free = false, delayed = ending.failure;
-  if (settings().isolate_suspects) {
-    using Blame = Suspects::Blame;
-    const bool crashes_again = ending.lost && !ending.orderly && suspects_.contains(message);
-    const Blame blame = suspects_.note_settled(message, consumer, ending);
-    free = ending.lost && blame != Blame::certain;
-    if (free) ending.at_limit = false;
-    if (free && ending.orderly) delayed = false;
-    if (blame == Blame::certain && has_breaker) {
-      delayed = true;
-      suspects_.note_failure(message);
-    }
+  Workers::Worker* worker = holder_of(consumer, lane, position);
+  if (worker) workers_.note_end(*worker, message, consumer == ConsumerId{}, ending);
+  if (worker && ending.success) workers_.note_successes(*worker, 1);
+  const bool rested = worker && worker->rests();
+  Return how{.delayed = ending.failure};
+  Ending of_worker = ending;
+  if (ending.lost && settings().isolate_suspects) {
+    const auto verdict = rested ? Crashes::Verdict{!ending.orderly}
+                                : crashes_.note_lost(message, consumer == ConsumerId{});
+    how = {!verdict.counts, verdict.wait_ms > 0 || (ending.failure && !ending.orderly), false,
+           verdict.wait_ms};
+    of_worker.failure = verdict.counts || verdict.stands_for_crash;
     // In a streak, new messages go first, so each worker that exits has different ones.
-    ending.failure = delayed || blame >= (failed_.empty() ? Blame::likely : Blame::possible);
-    // It waits like a failure, so that operators see it before anybody knows whom to blame.
-    if (crashes_again && has_breaker) delayed = true;
+    ending.failure = of_worker.failure && (how.delayed || !failed_.empty());
+    ending.at_limit = of_worker.at_limit = ending.at_limit && verdict.counts;
+  } else if (ending.by_consumer && !rested) {
+    crashes_.forget(message, true);
   }
-  if (has_breaker && weigh(message, ending, error) && ending.comes_back) free = true;
-  queue_.counts.add(Figure::free_returns, free);
-  return {free, delayed};
+  if (settings().breaker_failures > 0) {
+    if (worker && of_worker.failure && blames(*worker, message, of_worker)) {
+      how.free = true;
+      if (worker->rests()) how = {.free = true};
+      ending.failure = false;
+    }
+    if (weigh(message, ending, error) && ending.comes_back) how.free = true;
+  }
+  queue_.counts.add(Figure::free_returns, how.free);
+  return how;
+}
+
+/// Returns true if the failure is taken for the worker's fault (flow-spec 48 and 50).
+bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& ending) {
+  const bool had_rested = worker.rests();
+  const bool is_outranked = ending.at_limit && workers_.is_outranked(worker);
+  bool is_explained = breaker_.is_open();
+  with_groups([&](Groups& groups) { is_explained |= groups.turns().is_down(message); });
+  workers_.note_failure(worker, message, !is_explained && (had_rested || !ending.retried));
+  return worker.rests() || is_outranked;
 }
 
 void Flow::note_successes(std::span<const SettleRun> runs) {
-  const bool has_breaker = settings().breaker_failures > 0, isolates = settings().isolate_suspects;
-  uint64_t uncounted = 0;
-  for (size_t n = 0; n < runs.size(); ++n) {
-    const SettleRun& one = runs[n];
+  if (!judges_workers() || runs.empty()) return;
+  const bool has_breaker = settings().breaker_failures > 0;
+  uint64_t count = 0, of_worker = 0;
+  for (const SettleRun& one : runs) {
     const uint64_t first = message_id(one.lane, one.run.first);
-    if (isolates && (suspects_.has_losses() || one.consumer == ConsumerId{})) {
-      for (uint32_t i = 0; i < one.run.count; ++i)
-        suspects_.note_settled(first + i, one.consumer, {.success = true, .by_consumer = true});
-    } else if (isolates) {
-      uncounted += one.run.count;
-      if (n + 1 == runs.size() || runs[n + 1].consumer != one.consumer)
-        suspects_.count_settled(one.consumer, std::exchange(uncounted, 0));
-    }
+    for (uint32_t i = 0; !crashes_.empty() && i < one.run.count; ++i)
+      crashes_.forget(first + i, true);
     if (has_breaker && groups_ && groups_->deliveries_counted())
       with_groups([&](Groups& groups) { groups.turns().note_successes(first, one.run.count); });
+    count += one.run.count;
+    of_worker += one.run.count;
+    const bool by_get = one.consumer == ConsumerId{};
+    if (!by_get && &one != &runs.back() && (&one + 1)->consumer == one.consumer) continue;
+    if (Workers::Worker* worker = holder_of(one.consumer, one.lane, one.run.first)) {
+      if (by_get) worker->gets -= std::min(worker->gets, one.run.count);
+      workers_.note_successes(*worker, of_worker);
+    }
+    of_worker = 0;
   }
-  if (!has_breaker || runs.empty()) return;
-  close_breaker();
+  if (!has_breaker) return;
+  close_breaker(count);
   has_succeeded_ = true;
 }
 
@@ -460,7 +443,7 @@ void Flow::note_late_success(uint64_t message) {
   if (settings().breaker_failures == 0) return;
   if (groups_ && groups_->deliveries_counted())
     with_groups([&](Groups& groups) { groups.turns().note_late_success(message); });
-  close_breaker();
+  close_breaker(1);
 }
 
 /// Returns true if an open breaker spares the message.
@@ -471,7 +454,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   with_groups([&](Groups& groups) {
     if (sorted) group = groups.turns().note_settled(message, ending, breaker_.is_open());
   });
-  if (ending.success) close_breaker();
+  if (ending.success) close_breaker(1);
   has_succeeded_ |= ending.success;
   if (ending.failure && !error.empty()) last_error_ = error;
   const bool first_probe = breaker_.note_settled(message, queue_.now_ceil_ms());
@@ -490,28 +473,32 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
   if (!ending.failure || !sorted || group.under_breaker || breaker_.is_open()) return spared;
-  if (failed_.size() < settings().breaker_failures) {
-    if (!has_failed(message)) failed_.push_back(message);
-  } else if (ending.at_limit && !spared) {
-    open_breaker();
-    return true;
-  }
-  // A message that has failed while others succeeded is no sign of an outage.
-  if (ending.retried && has_succeeded_) return spared;
-  if (std::ranges::count(streak_, group.identity) == 0) streak_.push_back(group.identity);
-  if (streak_.size() >= settings().breaker_failures) open_breaker();
-  return spared;
+  const bool saves = failed_.size() >= settings().breaker_failures && ending.at_limit && !spared;
+  const uint32_t enough = breaker_.threshold(settings());
+  if (failed_.size() < enough && std::ranges::count(failed_, message) == 0)
+    failed_.push_back(message);
+  // A message or a group that has failed while others succeeded is no sign of an outage.
+  if (!(has_succeeded_ && (ending.retried || group.had_failed)) &&
+      std::ranges::count(streak_, group.identity) == 0)
+    streak_.push_back(group.identity);
+  const uint64_t groups = groups_ ? groups_->turns().counts().groups : 0;
+  const bool all_fail = groups > 1 && streak_.size() >= groups && failed_.size() >= enough;
+  if (saves || all_fail || streak_.size() >= enough) open_breaker();
+  return spared || saves;
 }
 
 void Flow::open_breaker() {
   breaker_.open(queue_.now_ceil_ms());
   has_succeeded_ = false;
+  trials_ = {};
+  workers_.end_rests();
   if (groups_) groups_->turns().review_all();
 }
 
-void Flow::close_breaker() {
+void Flow::close_breaker(uint64_t successes) {
   if (groups_ && breaker_.is_open()) groups_->turns().review_all();
-  breaker_ = {};
+  if (successes == 0) breaker_ = {};
+  breaker_.note_successes(settings(), successes == 0 ? 0 : streak_.size(), successes);
   streak_.clear();
   failed_.clear();
   last_error_.clear();
@@ -519,6 +506,7 @@ void Flow::close_breaker() {
 
 void Flow::close_breakers() {
   close_breaker();
+  workers_.end_rests();
   if (groups_) groups_->turns().close_breakers();
   queue_.figures().set(Figure::breaker_open, 0);
   queue_.figures().set(Figure::groups_breaker_open, 0);
@@ -559,6 +547,9 @@ std::string Flow::key_of(uint64_t message, const RecordView& record) {
 
 FlowLook Flow::look() const {
   FlowLook look{.rate_reached = rate_wait_ms() != 0 && lanes_.ready() > 0};
+  for (const std::string& name : workers_.failing()) {
+    if (look.failing_workers.size() < 300) add_listed(look.failing_workers, name);
+  }
   if (groups_) look.without_key = groups_->turns().counts().without_key;
   if (!breaker_.is_open()) return look;
   look.breaker = {true, breaker_.opened_ms(), breaker_.next_probe_ms(settings(), best_probe()),

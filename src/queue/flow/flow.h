@@ -7,20 +7,21 @@
 #include <vector>
 
 #include "queue/core/lazy_timer.h"
+#include "queue/flow/crashes.h"
 #include "queue/flow/groups.h"
-#include "queue/flow/suspects.h"
+#include "queue/flow/workers.h"
 
 namespace tarry {
 
 /// Decides whether a queue with flow settings delivers, and which message
 /// (docs/internals/flow-specification.md). It owns the pause, the rate and the breaker of the
-/// queue, its suspects and its groups. It moves no message and stores nothing.
+/// queue, its groups, workers and crashes. It moves no message and stores nothing.
 ///
 /// It exists while QueueSettings::flow is set. Other parts reach it through QueueContext::flow.
 class Flow {
  public:
   /// This may run on any thread. The first turn or configure() does the rest.
-  Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, const Consumers& consumers);
+  Flow(QueueContext& queue, Lanes& lanes, WorkShare& work, Consumers& consumers);
   ~Flow();
   Flow(const Flow&) = delete;
   Flow& operator=(const Flow&) = delete;
@@ -58,12 +59,18 @@ class Flow {
   /// Returns its number at end_turn(), with the `outside` messages if they could follow at once.
   /// A rate with room counts with a second's worth, or a scaler would never add a worker for it.
   uint64_t deliverable_with(uint64_t outside) const;
-  /// Finds the message that this connection may get. After Fetch::pending, a turn follows.
-  Fetch next(ConnectionId connection, Pick& pick);
-  /// A get has the consumer 0.
-  void note_handed_out(const Pick& pick, ConnectionId connection, ConsumerId consumer);
+  /// Finds the next message. After Fetch::pending, a turn follows.
+  Fetch next(Pick& pick);
+  void note_handed_out(const Pick& pick);
+  /// Returns false while this worker rests. The HTTP API has no host, and is no worker.
+  bool may_get(ConnectionId connection, const std::string& host) {
+    return !judges_workers() || host.empty() || workers_.note_get(connection, host);
+  }
+  void note_got(const Pick& pick, ConnectionId connection);
+  /// A resting consumer has taken the last delivery of its batch.
+  void note_probe_of(Consumer& consumer);
   /// A calm queue may deliver without next() and note_handed_out(), and then calls this.
-  void note_calm_deliveries(std::span<const Delivery> deliveries, const Consumer& consumer);
+  void note_calm_deliveries(std::span<const Delivery> deliveries);
   /// Reading a scratch page may wait for the disk, so a pass ends after some.
   bool has_read_enough() const {
     constexpr uint64_t kLoadsPerPass = 256;
@@ -72,6 +79,8 @@ class Flow {
   /// Returns true if nothing can go yet, but sorting or a sync is worth waiting for. A turn then
   /// follows. `ticket` and `syncs` are 0 at first and belong to the one who waits.
   bool delivers_soon(Ticket& ticket, uint8_t& syncs) const;
+  /// Call this before note_settled() for runs that a connection has lost.
+  void begin_loss(std::span<const SettleRun> runs, bool is_orderly);
   Return note_settled(uint8_t lane, const Position& position, ConsumerId consumer, Ending ending,
                       std::string_view error = {});
   /// This is note_settled() for acknowledgements.
@@ -107,28 +116,31 @@ class Flow {
     }
   }
   uint64_t index_number() const { return index_number_; }
-  /// Brings the index and the suspects in step with the logs. Returns false if they were.
+  /// Brings the index and the crashes in step with the logs. Returns false if they were.
   bool follow_changes();
 
  private:
   bool paused() const { return queue_.now_ms() < settings().paused_until_ms; }
-  bool restricts_nothing() const {
-    return !paused() && !settings().rate && !breaker_.is_open() && suspects_.count() == 0;
+  bool restricts_nothing() const { return !paused() && !settings().rate && !breaker_.is_open(); }
+  bool judges_workers() const {
+    return settings().breaker_failures > 0 || settings().isolate_suspects;
   }
   uint64_t rate_wait_ms() const {
     return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
   }
   Groups* deciding_groups() const { return goes_by_groups() ? groups_.get() : nullptr; }
   uint64_t held_until_ms() const;
+  uint64_t probe_wait_ms() const {
+    return breaker_.wait_until_ms(settings(), queue_.now_ms(), best_probe());
+  }
   Breaker::Candidate best_probe() const;
   bool has_new_probe() const;
-  bool has_failed(uint64_t message) const;
-  bool suspect_waits() const;
   void find_newcomer();
-  Fetch find(Want want, Pick& pick);
+  Workers::Worker* holder_of(ConsumerId consumer, uint8_t lane, const Position& position);
+  bool blames(Workers::Worker& worker, uint64_t message, const Ending& ending);
   bool weigh(uint64_t message, const Ending& ending, std::string_view error);
   void open_breaker();
-  void close_breaker();
+  void close_breaker(uint64_t successes = 0);
   void configure_lanes();
   void start_index();
   void lose_index(const std::string& why);
@@ -138,17 +150,19 @@ class Flow {
   QueueContext& queue_;
   Lanes& lanes_;
   WorkShare& work_;
+  Consumers& consumers_;
   ScratchPages& pages_;
 
   std::shared_ptr<const FlowSettings> configured_;
-  RateBucket bucket_;
+  RateBucket bucket_, trials_;  // The second is for untried groups under the open breaker.
   Breaker breaker_;
   std::vector<uint64_t> streak_;  // the groups and keyless messages that count toward opening
   std::vector<uint64_t> failed_;  // its first messages, whatever their groups and their pasts
   bool has_succeeded_ = false;    // since the breaker was last open
   bool groups_have_newcomer_ = false;
   std::string last_error_;
-  Suspects suspects_;
+  Crashes crashes_{queue_};
+  Workers workers_{queue_, consumers_};
   std::unique_ptr<Groups> groups_;
   uint64_t index_number_ = 0;
   uint64_t loads_before_pass_ = 0;

@@ -143,24 +143,25 @@ Ref GroupIndex::add_group(std::string_view key, uint64_t hash) {
 void GroupIndex::send_to_back(Ref ref) {
   Ref& first = firsts_[static_cast<size_t>(Line::fresh)];
   if (first != ref) return stand_in(ref, Line::none);
-  first = see_group(ref).links[0].next;
+  first = see_group(ref).next;
 }
 
-void GroupIndex::move(Ref ref, size_t which, Line line) {
-  Group::Links& links = group(ref).links[which];
-  if (links.line != Line::none) {
-    Ref& first = firsts_[static_cast<size_t>(links.line)];
-    if (first == ref) first = links.next == ref ? 0 : links.next;
-    group(links.previous).links[which].next = links.next;
-    group(links.next).links[which].previous = links.previous;
+void GroupIndex::move(Ref ref, Line line) {
+  Group& one = group(ref);
+  if (one.line != Line::none) {
+    Ref& first = firsts_[static_cast<size_t>(one.line)];
+    if (first == ref) first = one.next == ref ? 0 : one.next;
+    group(one.previous).next = one.next;
+    group(one.next).previous = one.previous;
   }
-  links = {ref, ref, line};
+  one.next = one.previous = ref;
+  one.line = line;
   if (line == Line::none) return;
   Ref& first = firsts_[static_cast<size_t>(line)];
   if (first == 0) first = ref;
-  links.next = first;
-  links.previous = std::exchange(group(first).links[which].previous, ref);
-  group(links.previous).links[which].next = ref;
+  one.next = first;
+  one.previous = std::exchange(group(first).previous, ref);
+  group(one.previous).next = ref;
 }
 
 }  // namespace tarry

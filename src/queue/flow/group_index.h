@@ -25,39 +25,35 @@ struct Member {
   uint32_t streak;              // the latest streak of its group in which it has failed
   uint16_t rank;                // of its list; a group's lists are in ascending order
   State state;
-  bool persistent : 1, is_new : 1, suspect : 1;
+  bool persistent : 1, is_new : 1;
   bool paced : 1;  // It came back while the disk refused writes.
   bool away : 1;   // A peek or a redrive has it, and may put it back.
 };
 
-/// The lines in which groups stand. A group may be in `suspects` and in one other. Probes move
-/// the groups that have failed from `fresh` to `failed` (flow-spec 23).
-enum class Line : uint8_t { none, fresh, failed, again, paced, gated, suspects };
+/// The lines in which groups stand. The queue's open breaker moves the groups that have failed
+/// from `fresh` to `failed` (flow-spec 23).
+enum class Line : uint8_t { none, fresh, failed, again, paced, gated };
 
 struct Group {
-  struct Links {
-    Ref next, previous;
-    Line line;
-  };
-
   uint64_t hash;
   uint64_t wake_ms;  // of the earliest wake-up that it has asked for; 0 if none
   RateBucket bucket;
   Breaker breaker;
   std::array<uint32_t, 5> counts;  // of its members, by state
   Ref first;                       // the first member of its first list
-  std::array<Links, 2> links;      // The second is for Line::suspects.
+  Ref next, previous;              // in its line
   uint32_t streak;                 // names the present streak; 0 if there is none
   uint16_t allowance;              // how many deliveries it may have now; UINT16_MAX for any number
+  Line line;
   uint8_t failures;                // the different messages in that streak
   uint8_t fresh_failures;          // those of them that had not failed before the last success
   uint8_t gate_rounds : 3;         // how many syncs it has waited for in a row
   bool gate_again : 1, in_use : 1;
-  bool has_failed : 1;     // since its last success
+  bool has_failed : 1;     // since its last success, or it is being tried under the breaker
   bool has_succeeded : 1;  // since its breaker was last open
   bool behind_plan : 1;    // It counts among the groups that a planned job holds up.
   uint8_t key_bytes;  // 0 for the messages without a key
-  std::array<char, 26> key;
+  std::array<char, 41> key;
   Ref key_rest;
 
   uint32_t& count(Member::State state) { return counts[state - 1]; }
@@ -70,7 +66,6 @@ struct Group {
     const uint32_t ready = count(Member::ready);
     return allowance == UINT16_MAX || ready < allowance ? ready : allowance;
   }
-  Line line() const { return links[0].line; }
 };
 
 /// Stores the groups of one queue, their members and their lines in scratch pages, so that only
@@ -132,14 +127,10 @@ class GroupIndex {
   // -- Lines
 
   Ref first_in(Line line) const { return firsts_[static_cast<size_t>(line)]; }
-  Ref last_in(Line line) { return first_in(line) ? group(first_in(line)).links[0].previous : 0; }
+  Ref last_in(Line line) { return first_in(line) ? group(first_in(line)).previous : 0; }
   /// A group that is in this line keeps its place. Any other leaves its line and joins at the back.
   void stand_in(Ref ref, Line line) {
-    if (see_group(ref).line() != line) move(ref, 0, line);
-  }
-  void stand_with_suspects(Ref ref, bool yes) {
-    const Line line = yes ? Line::suspects : Line::none;
-    if (see_group(ref).links[1].line != line) move(ref, 1, line);
+    if (see_group(ref).line != line) move(ref, line);
   }
   /// The group loses its place, so that the next stand_in() leaves it at the back of its line.
   void send_to_back(Ref ref);
@@ -169,7 +160,7 @@ class GroupIndex {
   Ref allocate(Cells& cells, uint32_t bytes);
   void release(Cells& cells, Ref ref);
   Ref& list_of(const Member& member);
-  void move(Ref ref, size_t which, Line line);
+  void move(Ref ref, Line line);
   void clear();
 
   ScratchPages& pages_;
@@ -177,7 +168,7 @@ class GroupIndex {
   Cells group_cells_, key_cells_;
   KeyTable keys_{pages_};
   uint64_t group_count_ = 0;
-  std::array<Ref, 7> firsts_{};  // by Line
+  std::array<Ref, 6> firsts_{};  // by Line
   const KeyedHash hash_;
 };
 

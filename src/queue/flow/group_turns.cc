@@ -102,8 +102,8 @@ GroupTurns::Hold GroupTurns::hold_of(const Group& group) {
     allowance = 1;
     const Ref probe = next_of(group, Want::usual);
     auto best = Breaker::Candidate::old;
-    if (probe && probe == ready_newcomer(group.breaker)) best = Breaker::Candidate::newcomer;
-    if (probe && index_.see_member(probe).is_new) best = Breaker::Candidate::fresh;
+    if (probe == ready_newcomer(group.breaker)) best = Breaker::Candidate::newcomer;
+    if (index_.see_member(probe).is_new) best = Breaker::Candidate::fresh;
     until_ms = std::max(until_ms, group.breaker.wait_until_ms(settings(), queue_.now_ms(), best));
   }
   return {until_ms == 0 ? GroupState::ready : GroupState::rate, until_ms, allowance};
@@ -115,12 +115,10 @@ void GroupTurns::allow(Group& group, uint64_t deliveries) {
   counts_.deliverable += group.deliverable();
 }
 
-/// Returns the member that a group gives for `want`, or 0. Nothing may hold the group back.
+/// Returns the member that a group gives for `want`. Nothing may hold the group back.
 Ref GroupTurns::next_of(const Group& group, Want want) {
-  Ref next = group.first;
-  if (want == Want::suspect) return index_.see_member(next).suspect ? next : 0;
-  if (index_.see_member(next).suspect) next = index_.see_member(next).next_list;
-  if (next == 0 || is_ordered(group)) return next;
+  const Ref next = group.first;
+  if (is_ordered(group)) return next;
   const bool probe = is_probe(want) || breaker_is_open(group);
   if (breaker_is_open(group)) {
     want = group.breaker.probes_newest() ? Want::newest_new : Want::oldest_new;
@@ -142,15 +140,14 @@ Ref GroupTurns::next_of(const Group& group, Want want) {
   const Ref ref = breaker.newcomer() ? index_.find_member(*breaker.newcomer()) : 0;
   if (ref == 0) return 0;
   const Member& member = index_.see_member(ref);
-  return member.state == Member::ready && !member.suspect && !member.paced && !member.away ? ref
-                                                                                           : 0;
+  return member.state == Member::ready && !member.paced && !member.away ? ref : 0;
 }
 
 Ref GroupTurns::queue_newcomer() {
   const Ref ref = ready_newcomer(queue_breaker_);
   if (ref == 0) return 0;
   const Group& group = index_.see_group(index_.see_member(ref).group);
-  return group.line() == Line::again && (!is_ordered(group) || group.first == ref) ? ref : 0;
+  return group.line == Line::again && (!is_ordered(group) || group.first == ref) ? ref : 0;
 }
 
 /// The lists from `first` on take turns, or a bad message in the first would be every probe.
@@ -165,18 +162,17 @@ Ref GroupTurns::queue_newcomer() {
 /// It runs three times for each message, so it knows the results for a free group that has nothing
 /// ready, or a new message in front.
 void GroupTurns::review(Ref ref, Group& group) {
-  if (!is_free(group) || group.line() > Line::fresh || group.links[1].line != Line::none)
-    return review_fully(ref);
+  if (!is_free(group) || group.line > Line::fresh) return review_fully(ref);
   if (group.first != 0) {
     const Member& next = index_.see_member(group.first);
     if (!is_rank_of_new(next.rank) || next.away) return review_fully(ref);
     if (group.allowance != UINT16_MAX) allow(group, UINT64_MAX);
-    if (group.line() == Line::none) index_.stand_in(ref, Line::fresh);
+    if (group.line == Line::none) index_.stand_in(ref, Line::fresh);
     return;
   }
   if (wake_ups_) return review_fully(ref);
   if (group.allowance != 0) allow(group, 0);
-  if (group.line() != Line::none) index_.stand_in(ref, Line::none);
+  if (group.line != Line::none) index_.stand_in(ref, Line::none);
   if (group.messages() == 0) index_.remove_group(ref);
 }
 
@@ -189,28 +185,25 @@ void GroupTurns::review(Ref ref, Group& group) {
   counts_.behind_plans -= group.behind_plan;
   group.behind_plan = begins_with_plan(group) && group.count(Member::ready) > 0;
   counts_.behind_plans += group.behind_plan;
-  if (group.line() == Line::gated) {
+  if (group.line == Line::gated) {
     if (group.count(Member::ready) > 0) awaited_ = queue_.store.ticket();
     return allow(group, 0);
   }
   Hold hold = hold_of(group);
   Line line = Line::none;
-  bool with_suspects = false;
   if (hold.state == GroupState::ready) {
-    const Ref next = next_of(group, Want::usual), suspect = next_of(group, Want::suspect);
-    if (const Member* one = next ? &index_.see_member(next) : nullptr; one && !one->away)
-      line = one->paced ? Line::paced : one->is_new ? Line::fresh : Line::again;
+    if (const Member& next = index_.see_member(next_of(group, Want::usual)); !next.away)
+      line = next.paced ? Line::paced : next.is_new ? Line::fresh : Line::again;
     // A probe takes a new message from behind the others (flow-spec 23).
     if (line == Line::again && queue_breaker_.is_open() &&
         index_.see_member(next_of(group, Want::oldest_new)).is_new)
       line = Line::fresh;
-    const bool yields =
-        next && breaker_is_open(group) && (line == Line::fresh || !group.breaker.probes_suspect());
-    with_suspects = suspect && !index_.see_member(suspect).away && !yields;
   }
-  if (line != Line::fresh || group.line() != Line::failed) index_.stand_in(ref, line);
-  index_.stand_with_suspects(ref, with_suspects);
-  allow(group, line != Line::none ? hold.allowance : uint64_t{with_suspects});
+  if (line == Line::fresh &&
+      (group.line == Line::failed || (group.has_failed && queue_breaker_.is_open())))
+    line = Line::failed;
+  index_.stand_in(ref, line);
+  allow(group, line != Line::none ? hold.allowance : 0);
   if (group.messages() == 0) {
     const auto& rate = rate_of(group);
     hold.until_ms = rate ? group.bucket.needed_until_ms(*rate, queue_.time()) : 0;
@@ -239,9 +232,8 @@ void GroupTurns::review(Ref ref, Group& group) {
   if (!queue_.identity.durable || queue_.store.passed(ticket) || queue_.disk_refuses())
     return false;
   Group& group = index_.group(ref);
-  if (group.line() == Line::gated) return group.gate_again = true;
+  if (group.line == Line::gated) return group.gate_again = true;
   index_.stand_in(ref, Line::gated);
-  index_.stand_with_suspects(ref, false);
   if (gates_.empty() || gates_.back().ticket != ticket) gates_.push_back({ticket, 0});
   ++gates_.back().groups;
   return true;
@@ -296,7 +288,7 @@ uint64_t GroupTurns::end_turn() {
 
 // -- Turns
 
-bool GroupTurns::has_turn_besides_suspects() const {
+bool GroupTurns::has_turn() const {
   return has_new() || index_.first_in(Line::again) ||
          (index_.first_in(Line::paced) && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0);
 }
@@ -318,28 +310,20 @@ bool GroupTurns::has_turn_besides_suspects() const {
       const std::tuple place(member.rank / 4, want == Want::new_first && !member.is_new,
                              uint16_t(member.rank / 2), index_.message_of(next));
       if (best == 0 || place < best_place) std::tie(best, best_place) = std::pair(ref, place);
-      ref = group.links[0].next == index_.first_in(line) ? 0 : group.links[0].next;
+      ref = group.next == index_.first_in(line) ? 0 : group.next;
     }
   }
   return best;
 }
 
 Ref GroupTurns::next_with_new(Want want) {
-  constexpr int kMovedMax = 256;  // keeps the step short
-  const bool probe = is_probe(want);
-  if (!probe && index_.first_in(Line::failed)) return index_.first_in(Line::failed);
-  for (int moved = 0; index_.first_in(Line::fresh); ++moved) {
-    const Ref ref =
-        want == Want::newest_new ? index_.last_in(Line::fresh) : index_.first_in(Line::fresh);
-    if (!probe || !index_.see_group(ref).has_failed || moved == kMovedMax) return ref;
-    index_.stand_in(ref, Line::failed);
-  }
-  return index_.first_in(Line::failed);
+  const Ref failed = index_.first_in(Line::failed);
+  if (!has_untried() || (failed && !is_probe(want))) return failed;
+  return want == Want::newest_new ? index_.last_in(Line::fresh) : index_.first_in(Line::fresh);
 }
 
 Ref GroupTurns::next_in_line(Want want) {
-  if (want == Want::suspect) return index_.first_in(Line::suspects);
-  if (!has_turn_besides_suspects()) return 0;
+  if (!has_turn()) return 0;
   // These would starve if they came last, and their pace leaves most turns to the others.
   const Ref paced = index_.first_in(Line::paced);
   if (paced && pace_.wait_until_ms(kPaceOnFullDisk, queue_.time()) == 0 && !queue_.disk_refuses())
@@ -362,7 +346,7 @@ Ref GroupTurns::next(Want want) {
       index_.first_in(Line::again) || index_.first_in(Line::paced) || !settings().takes_turns)
     return choose(want);
   const Group& group = index_.see_group(ref);
-  return group.streak == 0 && !index_.see_member(group.first).suspect ? group.first : choose(want);
+  return group.streak == 0 ? group.first : choose(want);
 }
 
 [[gnu::noinline]] Ref GroupTurns::choose(Want want) {
@@ -387,15 +371,21 @@ void GroupTurns::note_delivery(Group& group, const Member& member, uint64_t mess
     if (const auto& rate = rate_of(group)) group.bucket.spend(*rate, queue_.time());
   }
   if (member.paced && queue_.disk_refuses()) pace_.spend(kPaceOnFullDisk, queue_.time());
-  group.breaker.note_delivery(message, queue_.now_ceil_ms(), past_of(member.is_new, member.suspect),
-                              !member.is_new);
+  group.breaker.note_delivery(message, queue_.now_ceil_ms(), member.is_new, !member.is_new);
+  group.has_failed |= queue_breaker_.is_open();
   again_is_next_ = member.is_new;
   index_.send_to_back(member.group);
-  if (group.links[1].line != Line::none) index_.stand_with_suspects(member.group, false);
   review(member.group, group);
 }
 
 // -- Breakers
+
+bool GroupTurns::is_down(uint64_t message) {
+  const Ref ref = index_.find_member(message);
+  if (ref == 0) return false;
+  const Group& group = index_.see_group(index_.see_member(ref).group);
+  return group.key_bytes > 0 && group.has_failed && !group.has_succeeded;
+}
 
 GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& ending,
                                               bool under_queue_breaker) {
@@ -403,12 +393,13 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   if (ref == 0) return {message};
   Member& member = index_.member(ref);
   Group& group = index_.group(member.group);
+  const bool had_failed = group.has_failed;
   if (ending.success || ending.failure) group.has_failed = ending.failure;
   if (group.key_bytes == 0) return {message};
   group.has_succeeded |= ending.success;
-  if (ending.success || group.streak < closed_below_) close_breaker(group);
+  if (ending.success || group.streak < closed_below_) close_breaker(group, ending.success);
   Standing standing{group.hash, group.breaker.is_open(),
-                    group.breaker.spares(settings(), queue_.now_ms())};
+                    group.breaker.spares(settings(), queue_.now_ms()), had_failed};
   if (group.breaker.note_settled(message, queue_.now_ceil_ms()) && ending.failure)
     standing.failed_first_probe = index_.key_of(group);
   if (!ending.failure || standing.under_breaker || under_queue_breaker) return standing;
@@ -423,7 +414,9 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     group.failures += group.failures < enough;
     group.fresh_failures += !ending.retried || !group.has_succeeded;
   }
-  if (group.fresh_failures >= enough || standing.spared) {
+  // A group that is often empty has no past, so it also goes by what its queue has seen.
+  if (standing.spared || group.fresh_failures >= std::max(group.breaker.threshold(settings()),
+                                                          queue_breaker_.threshold(settings()))) {
     group.has_succeeded = false;
     group.breaker.open(queue_.now_ceil_ms());
     if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();
@@ -439,7 +432,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     Group& group = index_.group(index_.see_member(ref).group);
     group.has_failed = false;
     group.has_succeeded = true;
-    if (group.key_bytes > 0) close_breaker(group);
+    if (group.key_bytes > 0) close_breaker(group, 1);
     pages_.trim();
   }
 }
@@ -450,9 +443,9 @@ void GroupTurns::note_late_success(uint64_t message) {
   if (const Ref ref = index_.find_member(message)) review(index_.see_member(ref).group);
 }
 
-void GroupTurns::close_breaker(Group& group) {
+void GroupTurns::close_breaker(Group& group, uint32_t successes) {
   counts_.breakers_open -= breaker_is_open(group);
-  group.breaker = {};
+  group.breaker.note_successes(settings(), successes * group.fresh_failures, successes);
   group.streak = 0;
   group.failures = group.fresh_failures = 0;
 }

@@ -14,17 +14,13 @@
 
 namespace tarry {
 
-// The lists of a group without order, first to last (flow-spec 8): suspects, then for each priority
-// due retries, due planned messages, requeued ones and new ones, and paced ones. An ordered group
-// has one list.
-inline constexpr uint16_t kSuspectRank = 1, kPacedRank = UINT16_MAX;
+// The lists of a group without order, first to last (flow-spec 8): for each priority due retries,
+// due planned messages, requeued ones and new ones, and then paced ones. An ordered group has one.
+inline constexpr uint16_t kPacedRank = UINT16_MAX;
 constexpr uint16_t rank_for(uint8_t priority, bool due, bool is_new) {
   return static_cast<uint16_t>((256 - priority) * 4 + (due ? 0 : 2) + (is_new ? 1 : 0));
 }
-
-constexpr bool is_rank_of_new(uint16_t rank) {
-  return rank % 2 == 1 && rank != kSuspectRank && rank != kPacedRank;
-}
+constexpr bool is_rank_of_new(uint16_t rank) { return rank % 2 == 1 && rank != kPacedRank; }
 
 /// Decides which group delivers next, and which of its messages (flow-spec 6 to 25). A group that
 /// may deliver stands in a line. One that waits for a time has a wake-up, and one that waits for an
@@ -34,7 +30,7 @@ class GroupTurns {
   /// What a delivery's end has met in its group.
   struct Standing {
     uint64_t identity = 0;  // counts once in the queue's streak
-    bool under_breaker = false, spared = false;
+    bool under_breaker = false, spared = false, had_failed = false;
     std::optional<std::string> failed_first_probe{};  // the group's key
   };
   struct Counts {
@@ -79,16 +75,18 @@ class GroupTurns {
 
   // -- For Flow
 
-  bool has_turn() const { return has_turn_besides_suspects() || has_suspect(); }
-  bool has_turn_besides_suspects() const;
+  bool has_turn() const;
+  /// Under the queue's open breaker, this says that a group which has not failed has a new message.
+  bool has_untried() const { return index_.first_in(Line::fresh) != 0; }
   bool has_new() const { return index_.first_in(Line::fresh) || index_.first_in(Line::failed); }
   /// Returns true if the newcomer of the queue's breaker is ready, and its group lets it go.
   bool has_newcomer() { return queue_newcomer() != 0; }
-  bool has_suspect() const { return index_.first_in(Line::suspects) != 0; }
   /// Returns the ticket that a group with ready messages waits for, or 0.
   Ticket awaited_ticket() const {
     return gates_.empty() || gates_.front().ticket > awaited_ ? 0 : awaited_;
   }
+  /// Returns true if the message's group has failed, and nothing shows that it can succeed.
+  bool is_down(uint64_t message);
   /// Failures add to no streak while `under_queue_breaker` is set.
   Standing note_settled(uint64_t message, const Ending& ending, bool under_queue_breaker);
   /// This is note_settled() for acknowledgements.
@@ -126,10 +124,11 @@ class GroupTurns {
   bool breaker_is_open(const Group& group) const {
     return group.breaker.is_open() && group.streak >= closed_below_;
   }
-  void close_breaker(Group& group);
+  /// A success passes its count of 1.
+  void close_breaker(Group& group, uint32_t successes = 0);
   /// Returns true if no setting, failure or operator can hold the group back.
   bool is_free(const Group& group) const {
-    return !limited_ && group.streak == 0 && purging_.empty() &&
+    return !limited_ && group.streak == 0 && !group.has_failed && purging_.empty() &&
            (exceptions_by_hash_.empty() || !exception_of(group));
   }
   void review_fully(Ref ref);

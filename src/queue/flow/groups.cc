@@ -268,7 +268,6 @@ void Groups::advance_cursor(Lane& lane) {
     state = Member::unacked;
   }
   if (found != RecordState::fresh) member.is_new = ready && ready->past == Past::none;
-  member.suspect = ready && ready->past == Past::suspect;
   member.paced = ready && ready->place == Place::paced;
   member.away = false;
   turns_.set_state(index_.group(member.group), member, state);
@@ -283,7 +282,6 @@ void Groups::advance_cursor(Lane& lane) {
 
 uint16_t Groups::rank_of(const Lane& lane, const Position& position, const Member& member,
                          bool returned) const {
-  if (member.suspect) return kSuspectRank;
   if (member.paced) return kPacedRank;
   const bool urgent = queue_.identity.type == QueueType::quorum && lane.log->is_urgent(position) &&
                       queue_.settings().flow->group_order == GroupOrder::none;
@@ -334,10 +332,10 @@ Fetch Groups::next(Want want, Pick& pick) {
 /// In a long backlog, each turn needs memory that no cache has. Each of the three turns before it
 /// asks for a part: the group, then its member, then the record.
 void Groups::prefetch_turns(const Lane& lane, Ref group) {
-  const Group& next = index_.see_group(index_.see_group(group).links[0].next);
-  const Group& later = index_.see_group(next.links[0].next);
+  const Group& next = index_.see_group(index_.see_group(group).next);
+  const Group& later = index_.see_group(next.next);
   if (next.first == 0 || later.first == 0) return;
-  index_.prefetch_group(later.links[0].next);
+  index_.prefetch_group(later.next);
   index_.prefetch_member(later.first);
   const Member& member = index_.see_member(next.first);
   __builtin_prefetch(&index_.see_member(member.next));

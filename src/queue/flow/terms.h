@@ -14,13 +14,8 @@ enum class Want : uint8_t {
   new_first,  // during a streak (flow-spec 20)
   oldest_new,
   newest_new,  // These two are probes (flow-spec 23).
-  suspect,
 };
 constexpr bool is_probe(Want want) { return want == Want::oldest_new || want == Want::newest_new; }
-
-constexpr Past past_of(bool is_new, bool is_suspect) {
-  return is_suspect ? Past::suspect : is_new ? Past::none : Past::delivered;
-}
 
 /// The message that may go next. It is still in its place.
 struct Pick {
@@ -42,10 +37,11 @@ struct Deliverable {
 struct Return {
   bool free = false, delayed = false;
   bool withdrawn = false;
+  uint32_t least_delay_ms = 0;
   friend bool operator==(const Return&, const Return&) = default;
 };
 
-/// What the end of a delivery means for breakers and suspects.
+/// What the end of a delivery means for breakers and crashes.
 struct Ending {
   bool success = false;      // It was acknowledged.
   bool comes_back = false;   // It is a return that would usually raise the counter.

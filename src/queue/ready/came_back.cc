@@ -80,8 +80,7 @@ std::optional<ReadyRun> CameBack::find(const Position& position) const {
 /// Each redelivery calls this, and usually all messages have the same past.
 std::optional<ReadyRun> CameBack::first(Place place, Pasts pasts) const {
   if (count(place) == 0) return std::nullopt;
-  if (!packed_.empty() || count(Past::none) + count(Past::suspect) > 0 ||
-      pasts.first == Past::suspect || pasts.second == Past::none)
+  if (!packed_.empty() || count(Past::none) > 0 || pasts.second == Past::none)
     return first(place, pasts, {});
   return view(lines_[line_of(place, Past::delivered)].begin()->ready);
 }
@@ -133,7 +132,7 @@ void CameBack::add(const ReadyRun& ready) {
 
 /// Most messages leave from the front of a due line, or in the order of the log.
 inline CameBack::Node* CameBack::run_with(uint64_t key) {
-  for (size_t n = 0; !unsorted_.empty() && n <= line_of(Place::due, Past::suspect); ++n) {
+  for (size_t n = 0; !unsorted_.empty() && n <= line_of(Place::due, Past::delivered); ++n) {
     if (!lines_[n].empty() && lines_[n].begin()->ready.key() == key) return &*lines_[n].begin();
   }
   auto it = by_position().begin();

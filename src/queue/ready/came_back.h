@@ -35,11 +35,10 @@ constexpr Position position_of_message(uint64_t id) { return position_of(id & ~0
 
 /// Where a ready message is. With its Past, this is its kind. README.md has the table.
 enum class Place : uint8_t { due, requeued, paced, fresh };
-/// Whether a message has been delivered, and whether that has made it a suspect (flow-spec 26).
-enum class Past : uint8_t { none, delivered, suspect };
+/// Whether a message has been delivered.
+enum class Past : uint8_t { none, delivered };
 using Pasts = std::pair<Past, Past>;  // the first and the last of a range
-inline constexpr Pasts kAnyPast{Past::none, Past::suspect}, kNew{Past::none, Past::none},
-    kNoSuspects{Past::none, Past::delivered}, kSuspects{Past::suspect, Past::suspect};
+inline constexpr Pasts kAnyPast{Past::none, Past::delivered}, kNew{Past::none, Past::none};
 
 /// Neighbouring ready messages of one kind, with all that is needed to put them back.
 struct ReadyRun {
@@ -172,7 +171,7 @@ class CameBack {
     uint64_t count = 0, body_bytes = 0;
   };
 
-  static size_t line_of(Place place, Past past) { return size_t(place) * 3 + size_t(past); }
+  static size_t line_of(Place place, Past past) { return size_t(place) * 2 + size_t(past); }
   ReadyRun view(ReadyRun ready, uint64_t from_key = 0) const;
   std::optional<ReadyRun> unpack(const Packed::value_type& packed,
                                  std::optional<uint64_t> key) const;
@@ -182,14 +181,14 @@ class CameBack {
   void unlink(Node& run);
   void tally(const ReadyRun& ready, uint64_t sign);
 
-  std::array<Line, 9> lines_;  // They own the runs, which do not overlap.
+  std::array<Line, 6> lines_;  // They own the runs, which do not overlap.
   /// Each run is in one of these two. Due ones come in any order of positions, and mostly leave
   /// from the front of their line, so they are sorted only when somebody asks by position.
   mutable Runs runs_;
   mutable boost::intrusive::list<Node> unsorted_;
   Packed packed_;  // None is empty.
   std::array<Sum, 3> by_place_{};
-  std::array<uint64_t, 3> by_past_{};
+  std::array<uint64_t, 2> by_past_{};
   uint64_t unpacked_due_ = 0;
   Ticket counters_ticket_ = 0;
   Ticket pack_after_ = 0;  // saves looking at the same runs in each turn

@@ -9,8 +9,8 @@ namespace tarry {
 
 /// After a restart, the earlier requeues are behind the cursor again. A retry that has overtaken
 /// them and is then requeued takes its old place among them (retry-spec 24).
-std::optional<ReadyRun> Lane::requeued_before_fresh(Pasts pasts, bool by_age) const {
-  const auto first = came_back_.first(Place::requeued, pasts);
+std::optional<ReadyRun> Lane::requeued_before_fresh(bool by_age) const {
+  const auto first = came_back_.first(Place::requeued);
   if (!first || log->fresh_count() == 0 || log->cursor_has_passed(first->run.first)) return first;
   Fetched next;
   const Fetch fetch = log->peek(next);
@@ -20,16 +20,16 @@ std::optional<ReadyRun> Lane::requeued_before_fresh(Pasts pasts, bool by_age) co
              : std::nullopt;
 }
 
-std::optional<ReadyRun> Lane::next_paced(Pasts pasts) const {
+std::optional<ReadyRun> Lane::next_paced() const {
   if (!paced_may_go()) return std::nullopt;
-  const auto next = came_back_.first(Place::paced, pasts, {ReadyRun::kByPosition, paced_cursor_});
-  return next ? next : came_back_.first(Place::paced, pasts);
+  const auto next = came_back_.first(Place::paced, kAnyPast, {ReadyRun::kByPosition, paced_cursor_});
+  return next ? next : came_back_.first(Place::paced);
 }
 
 // -- Reading
 
-Fetch Lane::head(Head& out, Pasts pasts) {
-  while (const auto next = next_back(pasts)) {
+Fetch Lane::head(Head& out) {
+  while (const auto next = next_back()) {
     if (const Fetch fetch = read(*next, out); fetch != Fetch::none) return fetch;
   }
   return fresh_head(out);
@@ -86,7 +86,7 @@ void Lane::read_ahead(const ReadyRun& first) {
   for (std::optional<ReadyRun> due = first; due && positions.size() < kRunsAhead;) {
     positions.push_back(due->run.first);
     read_ahead_to_ = {due->order, due->end_key()};
-    due = came_back_.first(Place::due, kNoSuspects, read_ahead_to_);
+    due = came_back_.first(Place::due, kAnyPast, read_ahead_to_);
   }
   log->read_ahead(positions);
 }
@@ -116,7 +116,6 @@ ReadyRun Lane::take(const Head& head) {
 
 /// This alone decides the kind of a message. A caller can only tell it of an earlier delivery.
 inline Past Lane::past_of(const ReadyRun& ready, const Position& position) const {
-  if (queue_.suspects && queue_.suspects->find(message_id(number, position))) return Past::suspect;
   const bool is_new = ready.past == Past::none && ready.counter == 0 &&
                       ready.place != Place::paced && !log->was_delivered(position) &&
                       (ready.place != Place::due || FailureLog(*log).was_planned(position));
@@ -127,8 +126,7 @@ inline Past Lane::past_of(const ReadyRun& ready, const Position& position) const
 inline uint32_t Lane::count_alike(const ReadyRun& ready) const {
   if (ready.run.count == 1 || is_withdrawn(ready.run.first)) return 1;
   const uint32_t most = ready.run.count;
-  if (ready.counter > 0 && !has_withdrawals() && (!queue_.suspects || queue_.suspects->empty()))
-    return most;
+  if (ready.counter > 0 && !has_withdrawals()) return most;
   const Past past = past_of(ready, ready.run.first);
   uint32_t count = 1;
   while (count < most && past_of(ready, nth_of(ready.run, count)) == past &&
@@ -153,8 +151,7 @@ void Lane::put_back(ReadyRun ready, bool store) {
     part.past = past_of(part, first);
     part.packed = false;
     // What Flow may hold back must not take the room of other due retries.
-    if (part.place == Place::due && (part.past == Past::suspect || queue_.takes_turns()))
-      part.order = ReadyRun::kByPosition;
+    if (part.place == Place::due && queue_.takes_turns()) part.order = ReadyRun::kByPosition;
     if (part.place == Place::paced) queue_.watch_disk();
     came_back_.add(part);
   }
@@ -268,17 +265,6 @@ void Lane::admit_all() {
        due = came_back_.first(Place::due, kAnyPast, {due->order, due->key() + 1}))
     log->note_admitted(due->run.first);
   due_out_.for_each([&](uint64_t key) { log->note_admitted(position_of(key)); });
-}
-
-void Lane::forget_suspects() {
-  for (const Place place : {Place::due, Place::requeued, Place::paced}) {
-    while (auto suspect = came_back_.first(place, kSuspects)) {
-      suspect->body_bytes = came_back_.take(suspect->run.first, {}, suspect->run.count)->body_bytes;
-      suspect->past = Past::delivered;
-      came_back_.add(*suspect);
-      if (changes_) changes_->push_back(suspect->run);
-    }
-  }
 }
 
 void Lane::pack() {

@@ -81,7 +81,6 @@ class Lane {
   uint64_t ready() const { return unpaced() + came_back_.count(Place::paced); }
   uint64_t ready_bytes() const { return unpaced_bytes() + came_back_.body_bytes(Place::paced); }
   uint64_t new_count() const { return log->fresh_count() + came_back_.count(Past::none); }
-  uint64_t suspect_count() const { return came_back_.count(Past::suspect); }
   bool has_deliverable() const { return unpaced() > 0 || paced_may_go(); }
   /// Returns true if the next messages are simply those of the log.
   bool has_only_fresh() const {
@@ -89,20 +88,20 @@ class Lane {
   }
   /// Returns the first requeued run if it goes before the message at the cursor. `by_age` asks
   /// which of them is older, which differs if flow settings have let a message overtake.
-  std::optional<ReadyRun> requeued_before_fresh(Pasts pasts, bool by_age = false) const;
+  std::optional<ReadyRun> requeued_before_fresh(bool by_age = false) const;
   /// Returns the run that goes next, unless a fresh message does (retry-spec 24).
-  std::optional<ReadyRun> next_back(Pasts pasts = kAnyPast) const {
-    if (auto due = came_back_.first(Place::due, pasts)) return due;
-    auto requeued = requeued_before_fresh(pasts);
-    return requeued ? requeued : next_paced(pasts);
+  std::optional<ReadyRun> next_back() const {
+    if (auto due = came_back_.first(Place::due)) return due;
+    auto requeued = requeued_before_fresh();
+    return requeued ? requeued : next_paced();
   }
   /// Returns the paced message whose turn it is, if one may go.
-  std::optional<ReadyRun> next_paced(Pasts pasts) const;
+  std::optional<ReadyRun> next_paced() const;
 
   // -- Reading. After Fetch::pending, a turn follows.
 
   /// Finds the next message in the usual order.
-  Fetch head(Head& out, Pasts pasts = kAnyPast);
+  Fetch head(Head& out);
   Fetch fresh_head(Head& out);
   /// Makes any ready message the head, or returns Fetch::none.
   Fetch head_at(const Position& position, Head& out);
@@ -163,7 +162,6 @@ class Lane {
   void store_counters();
   /// Notes in the log that all due messages have been let in, also those that are out.
   void admit_all();
-  void forget_suspects();
   /// A queue with groups does this, because what came back may stay for a long time.
   void pack();
 

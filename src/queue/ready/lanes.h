@@ -77,7 +77,6 @@ class Lanes {
   uint64_t unpaced() const { return sum<&Lane::unpaced>(); }
   uint64_t unpaced_bytes() const { return sum<&Lane::unpaced_bytes>(); }
   uint64_t new_count() const { return sum<&Lane::new_count>(); }
-  uint64_t suspect_count() const { return sum<&Lane::suspect_count>(); }
   /// Counts the due retries that need the shard's budget.
   size_t unpacked_returns() const;
   /// Updates the figures for disk and memory use. This visits every segment.

@@ -21,7 +21,7 @@ bool kill_came_back(Lane& lane, const ReadyRun& victim, DeadLetterStage& dead_le
 /// The victim is the oldest message of the lowest priority. Due retries go last.
 bool kill_one_victim(Lanes& lanes, DeadLetterStage& dead_letters) {
   for (Lane* lane : lanes.all()) {
-    if (const auto requeued = lane->requeued_before_fresh(kAnyPast, true))
+    if (const auto requeued = lane->requeued_before_fresh(true))
       return kill_came_back(*lane, *requeued, dead_letters);
     if (lane->log->fresh_count() == 0) continue;
     Fetched fetched;

@@ -156,9 +156,10 @@ uint32_t Retries::delay_ms_of(const DeliveryEnd& end, std::optional<uint64_t> as
   if (asked_ms)
     return static_cast<uint32_t>(
         std::min({*asked_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax}));
+  if (!queue_.settings().retry_enabled && end.least_delay_ms > 0) return end.least_delay_ms;
   uint64_t delay_ms = retry_delay_ms(retry, end.delay_number());
   if (retry.jitter_percent > 0) delay_ms = jittered_delay_ms(retry, delay_ms, jitter_() >> 20);
-  return static_cast<uint32_t>(delay_ms);
+  return std::max(static_cast<uint32_t>(delay_ms), end.least_delay_ms);
 }
 
 /// Logs a park event, from which a restart rebuilds the wait, and gives the companion an entry that

@@ -30,7 +30,7 @@ class StreamHandle final : public RoutedHandle<StreamActor> {
   // A prefetch that a channel gets later does not apply to its consumers of streams.
   void set_channel_limited(ConsumerId, bool) override {}
   void grant(ConsumerId, uint32_t) override {}
-  void get(bool, Requester from, uint64_t token) override { peek(from, token); }
+  void get(bool, Requester from, uint64_t token, std::string_view) override { peek(from, token); }
   void peek(Requester from, uint64_t token) override {
     tell<&StreamActor::refuse>("basic.get", from, token);
   }

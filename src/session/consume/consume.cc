@@ -90,6 +90,7 @@ void Channel::on(const method::BasicConsume& m) {
     request.arguments = as_text(m.arguments);
   request.description = connection_.name() + " (" + std::to_string(number) + ")";
   request.name = consumer_name(connection_, tag);
+  request.host = connection_.login().address;
   connection_.queues().flush();
   const uint64_t token = connection_.expect_reply(
       *this, true,
@@ -186,7 +187,7 @@ void Channel::on(const method::BasicGet& m) {
                                  connection->flush_later();
                                });
   connection_.memory().reserve_for_get();
-  (*queue)->get(m.no_ack, connection_.requester(), token);
+  (*queue)->get(m.no_ack, connection_.requester(), token, connection_.login().address);
 }
 
 void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const QueueReply& reply,

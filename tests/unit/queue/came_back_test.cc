@@ -81,7 +81,7 @@ TEST(CameBack, AgreesWithAModel) {
     CameBack back;
     CameBackModel model;
     for (int step = 0; step < 400; ++step) {
-      ReadyRun ready{{{1, below(60), 0}, 1 + below(4)}, below(3), Place(below(3)), Past(below(3))};
+      ReadyRun ready{{{1, below(60), 0}, 1 + below(4)}, below(3), Place(below(3)), Past(below(2))};
       ready.body_bytes = uint64_t{ready.run.count} * 10;
       ready.order = ready.place == Place::due ? 1 + below(4) : below(2);
       ready.packed = ready.order <= ReadyRun::kByPosition && below(2) == 0;
@@ -103,7 +103,7 @@ TEST(CameBack, AgreesWithAModel) {
                   std::tie(its.counter, its.place, its.past, its.order));
         model.erase(next);
       }
-      for (const Pasts& pasts : {kAnyPast, kNew, kNoSuspects, kSuspects})
+      for (const Pasts& pasts : {kAnyPast, kNew})
         compare_lines(back, model, ready.place, pasts, {below(3), below(2) * ready.key()});
     }
   }

@@ -28,6 +28,7 @@ const KINDS = {
   link: ['Link', ({ text }) => link(['links'], { tab: text.startsWith('The federation') && 'federation' })],
   schedule: ['Schedule', () => link(['schedules'])],
   breaker: ['Breaker open', queue_tab('flow')],
+  worker: ['Failing worker', queue_tab('flow')],
   halted: ['Halted', (item) => link(['failures'], { queue: item.queue, vhost: item.vhost, halted: true })],
   stuck: ['Stuck worker', queue_tab('unacked')],
   overtaken: ['Overtaken', queue_tab('readers')],

@@ -37,12 +37,12 @@ function remedy(q, data, changed) {
   const resume = async () => { if (await attempt(() => put(`${queue_path(q)}/resume`), `${q.name} was resumed.`)) changed(); };
   const close_breakers = async () => {
     const sure = await confirm({ title: `Close the breakers of ${q.name}?`, action: 'Close them', danger: false,
-      text: 'The queue and all its groups deliver at full speed again. If the outage goes on, failures count until a breaker opens again.' });
+      text: 'The queue, its groups and its workers go at full speed again. If the outage goes on, failures count until a breaker opens again.' });
     if (sure && await attempt(() => del(`${queue_path(q)}/breaker`), 'The breakers were closed.')) changed();
   };
   // The causes are in the order in which the broker chooses its sentence.
   if (data.paused) return html`<button class="primary" onClick=${resume}>Resume</button>`;
-  if (data.breaker.state === 'open') return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
+  if (data.breaker.state === 'open' || data.workers_failing > 0) return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
   if (data.rate_reached) return html`<a href=${tab_link(q, { tab: 'flow' })}>Show the flow settings</a>`;
   if (data.groups_halted > 0) return html`<a href=${tab_link(q, { tab: 'waiting', halted: true })}>Show halted messages</a>`;
   if (data.groups_breaker_open === 0) return html`<a href=${tab_link(q, { tab: 'groups', state: data.groups_planned > 0 ? 'planned' : 'paused' })}>Show these groups</a>`;
@@ -53,7 +53,7 @@ function remedy(q, data, changed) {
 /** The broker's sentence on why the queue does not deliver, and what helps. */
 export function Held({ q, flow: { data }, failures, changed }) {
   const stuck = useStore(latest.attention)?.items.find((item) => item.kind === 'stuck' && item.queue === q.name && item.vhost === q.vhost);
-  const is_urgent = data && !data.paused && (data.breaker.state === 'open' || (!data.rate_reached && data.groups_halted + data.groups_breaker_open > 0));
+  const is_urgent = data && !data.paused && (data.breaker.state === 'open' || (!data.rate_reached && data.groups_halted + data.groups_breaker_open + data.workers_failing > 0));
   const cause = is_urgent && failures?.causes.find((row) => row.breaker_since)?.cause;
   return html`
     <div role="status">
@@ -91,6 +91,7 @@ function State({ q, data }) {
     ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
     ['Messages without a key', (effective.group_by ?? effective.breaker_by) && count(data.without_key)],
     ['Unsorted messages', (effective.group_by ?? effective.breaker_by) && count(data.unsorted)],
+    ['Failing workers', effective.breaker_failures && count(data.workers_failing)],
     ['Suspects', effective.isolate_suspects && count(data.suspects)],
   ]} />`;
 }

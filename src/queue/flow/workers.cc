@@ -1,0 +1,210 @@
+#include "queue/flow/workers.h"
+
+#include <algorithm>
+
+namespace tarry {
+namespace {
+
+/// A poller or a short-lived worker is away between its jobs, and a supervisor may wait minutes.
+constexpr uint64_t kWorkerAwayMs = 10'000, kHostAwayMs = 360'000, kWorkerReviewMs = 1000;
+constexpr size_t kWorkersComparedMax = 256;
+constexpr uint32_t kProbesOfProof = 2;
+
+/// 2 is for a worker whose latest job has succeeded, 1 for an unproven one, and 0 after a failure.
+int record_of(const Workers::Worker& worker) {
+  if (worker.is_failing) return 0;
+  return worker.succeeded_ms != 0 ? 2 : !worker.host->is_failing;
+}
+
+}  // namespace
+
+Workers::Worker* Workers::find(ConnectionId connection) {
+  if (found_.second && found_.first == connection) return found_.second;
+  const auto found = workers_.find(connection);
+  if (found == workers_.end()) return nullptr;
+  return (found_ = {connection, &found->second}).second;
+}
+
+Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host,
+                                std::string_view name) {
+  Worker* worker = find(connection);
+  if (!worker) {
+    if (workers_.size() >= survey_at_) survey();
+    auto& party = hosts_[host];
+    if (!party) party = std::make_shared<Party>();
+    worker = &workers_[connection];
+    worker->host = party;
+    worker->name = "'" + std::string(name) + "' on " + host;
+    surveyed_ms_ = 0;
+  }
+  worker->seen_ms = worker->host->seen_ms = queue_.now_ms();
+  return *worker;
+}
+
+/// Finds out who is subscribed, and forgets those who have left.
+void Workers::survey() {
+  const uint64_t now_ms = surveyed_ms_ = queue_.now_ms();
+  surveyed_consumers_ = consumers_.count();
+  for (auto& [connection, worker] : workers_) worker.is_subscribed = false;
+  for (const Consumer& consumer : consumers_.all()) {
+    if (Worker* worker = find(consumer.request.from.connection)) {
+      worker->seen_ms = worker->host->seen_ms = now_ms;
+      worker->is_subscribed |= consumer.active && !consumer.paused && !consumer.overdue.hung;
+    }
+  }
+  found_ = {};
+  std::erase_if(workers_, [&](const auto& one) {
+    return one.second.gets == 0 && one.second.seen_ms + kWorkerAwayMs < now_ms;
+  });
+  std::erase_if(hosts_, [&](const auto& one) {
+    const Party& host = *one.second;
+    return one.second.use_count() == 1 && (!host.is_failing || host.seen_ms + kHostAwayMs < now_ms);
+  });
+  survey_at_ = 2 * workers_.size() + consumers_.count() + 16;
+}
+
+bool Workers::is_present(const Worker& worker) const {
+  return worker.is_subscribed || worker.polls ||
+         (record_of(worker) == 2 && worker.succeeded_ms + kWorkerAwayMs >= queue_.now_ms());
+}
+
+bool Workers::is_anybody_working() const {
+  return std::ranges::any_of(
+      workers_, [this](const auto& one) { return is_present(one.second) && !one.second.rests(); });
+}
+
+bool Workers::is_outranked(const Worker& worker) {
+  const int record = record_of(worker);
+  if (record == 2 || workers_.size() == 1) return false;
+  if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
+  size_t left = kWorkersComparedMax;
+  for (const auto& [connection, other] : workers_) {
+    // A worker that leaves after each job must not outrank its own successors.
+    if (is_present(other) && std::min(record_of(other), other.is_subscribed ? 2 : 1) > record)
+      return true;
+    if (--left == 0) break;
+  }
+  return false;
+}
+
+// -- Streaks
+
+void Workers::note_successes(Worker& worker, uint64_t count) {
+  worker.seen_ms = worker.settled_ms = worker.succeeded_ms = succeeded_ms_ = queue_.now_ms();
+  for (Party* party : {static_cast<Party*>(&worker), worker.host.get()}) {
+    if (party->breaker.is_open()) review_ms_ = 0;
+    party->breaker.note_successes(settings(), std::exchange(party->failures, 0), count);
+    party->is_failing = false;
+  }
+}
+
+void Workers::count_failure(Party& party, uint64_t message) {
+  if (std::exchange(party.last_failed, message) == message && party.failures > 0) return;
+  if (++party.failures < party.breaker.threshold(settings()) || party.breaker.is_open()) return;
+  if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
+  party.breaker.open(queue_.now_ceil_ms());
+  is_anybody_working() ? void(review_ms_ = 0) : party.breaker.close();
+}
+
+void Workers::note_failure(Worker& worker, uint64_t message, bool is_evidence) {
+  worker.is_failing = worker.host->is_failing = true;
+  if (!is_evidence) return;
+  if (worker.failures == 0) {
+    worker.host->name = worker.name;
+    count_failure(*worker.host, message);
+  }
+  count_failure(worker, message);
+}
+
+void Workers::note_end(Worker& worker, uint64_t message, bool by_get, const Ending& ending) {
+  worker.seen_ms = worker.host->seen_ms = queue_.now_ms();
+  worker.gets -= by_get && worker.gets > 0;
+  worker.polls &= !ending.lost;
+  if (ending.by_consumer) worker.settled_ms = queue_.now_ms();
+  if (!worker.rests()) return;
+  worker.breaker.note_settled(message, queue_.now_ceil_ms());
+  worker.host->breaker.note_settled(message, queue_.now_ceil_ms());
+  review_ms_ = std::min(review_ms_, std::max(probe_ms(worker), probe_ms(*worker.host)));
+}
+
+void Workers::end_rests() {
+  if (review_ms_ == UINT64_MAX) return;
+  for (auto& [connection, worker] : workers_) worker.breaker.close();
+  for (auto& [name, host] : hosts_) host->breaker.close();
+  for (Consumer& consumer : consumers_.all()) consumers_.allow(consumer, UINT32_MAX);
+  failing_.clear();
+  review_ms_ = UINT64_MAX;
+}
+
+// -- Probes
+
+uint64_t Workers::probe_ms(const Party& party) const {
+  return party.breaker.wait_until_ms(settings(), queue_.now_ms(), Breaker::Candidate::old);
+}
+
+bool Workers::note_get(ConnectionId connection, const std::string& host) {
+  Worker& worker = enter(connection, host, "basic.get");
+  worker.polls = true;
+  return probe_ms(worker) == 0 && probe_ms(*worker.host) == 0;
+}
+
+void Workers::note_delivery(ConnectionId connection, Consumer* consumer, uint64_t message) {
+  Worker* worker = find(connection);
+  if (!worker) return;
+  consumer ? void(consumer->allowance = 0) : void(++worker->gets);
+  for (Party* party : {static_cast<Party*>(worker), worker->host.get()})
+    party->breaker.note_delivery(message, queue_.now_ceil_ms(), false, false);
+}
+
+void Workers::tell(Consumer& consumer, Worker& worker) {
+  if (!worker.rests()) return consumers_.allow(consumer, UINT32_MAX);
+  const uint64_t next_ms = std::max(probe_ms(worker), probe_ms(*worker.host));
+  if (next_ms != 0) review_ms_ = std::min(review_ms_, next_ms);
+  Party& party = worker.host->breaker.is_open() ? *worker.host : worker;
+  const bool probes = next_ms == 0 && consumer.room_in_prefetch() > 0 &&
+                      std::exchange(party.probed_in, reviews_) != reviews_;
+  consumers_.allow(consumer, probes);
+}
+
+void Workers::review() {
+  survey();
+  const auto rests = [](const auto& one) { return one.second.breaker.is_open(); };
+  const auto host_rests = [](const auto& one) { return one.second->breaker.is_open(); };
+  if (!is_anybody_working() ||
+      (std::ranges::none_of(workers_, rests) && std::ranges::none_of(hosts_, host_rests)))
+    return end_rests();
+  ++reviews_;
+  review_ms_ = queue_.now_ms() + kWorkerReviewMs;
+  for (Consumer& consumer : consumers_.all()) {
+    if (Worker* worker = find(consumer.request.from.connection)) tell(consumer, *worker);
+  }
+  failing_.clear();
+  const auto name = [this](const Party& party) {
+    const Breaker& breaker = party.breaker;
+    const bool is_proven = breaker.is_open() && breaker.probes() >= kProbesOfProof &&
+                           party.failures >= breaker.threshold(settings()) + kProbesOfProof &&
+                           succeeded_ms_ >= breaker.opened_ms();
+    if (is_proven) failing_.insert(party.name);
+  };
+  for (const auto& [address, host] : hosts_) name(*host);
+  for (const auto& [connection, worker] : workers_) {
+    if (is_present(worker)) name(worker);
+  }
+}
+
+void Workers::prepare() {
+  auto& all = consumers_.all();
+  for (auto it = all.rbegin(); it != all.rend() && it->serial > entered_; ++it) {
+    const ConsumeRequest& request = it->request;
+    Worker& worker = enter(request.from.connection, request.host, request.name);
+    if (!worker.rests()) continue;
+    consumers_.allow(*it, 0);
+    // The consumer that could have taken the probe may have left.
+    if (probe_ms(worker) == 0 && probe_ms(*worker.host) == 0)
+      review_ms_ = std::min(review_ms_, surveyed_ms_ + 1);
+  }
+  entered_ = consumers_.added_count();
+  if (review_ms_ <= queue_.now_ms()) review();
+}
+
+}  // namespace tarry

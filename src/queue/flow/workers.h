@@ -1,0 +1,83 @@
+#pragma once
+
+#include <cstdint>
+#include <memory>
+#include <set>
+#include <string>
+#include <unordered_map>
+
+#include "queue/consumers/consumers.h"
+#include "queue/core/queue_context.h"
+#include "queue/flow/breaker.h"
+#include "queue/flow/terms.h"
+
+namespace tarry {
+
+/// Rests the workers that fail what others finish (flow-spec 48 to 51). A worker is a connection.
+/// Its host has a breaker too, because a worker that crashes or exits comes back as a new one.
+class Workers {
+ public:
+  struct Party {
+    Breaker breaker;
+    std::string name;  // A host has that of its latest worker that has failed.
+    uint64_t last_failed = 0, seen_ms = 0;
+    uint64_t probed_in = 0;  // the review that last let one of its consumers take a probe
+    uint32_t failures = 0;   // of a host, its workers that have failed
+    bool is_failing = false;
+  };
+  struct Worker : Party {
+    std::shared_ptr<Party> host;
+    uint64_t settled_ms = 0, succeeded_ms = 0;
+    uint32_t gets = 0;  // that it holds
+    bool is_subscribed = false, polls = false;
+    bool rests() const { return breaker.is_open() || host->breaker.is_open(); }
+  };
+
+  Workers(const QueueContext& queue, Consumers& consumers) : queue_(queue), consumers_(consumers) {}
+
+  /// Lets each consumer know whether it rests. Call it before each pass of deliveries.
+  void prepare();
+  /// Returns when prepare() has to be called next.
+  uint64_t wake_ms() const { return review_ms_; }
+  /// Returns false if the connection may get nothing now.
+  bool note_get(ConnectionId connection, const std::string& host);
+  /// A get has no consumer.
+  void note_delivery(ConnectionId connection, Consumer* consumer, uint64_t message);
+
+  Worker* find(ConnectionId connection);
+  void note_successes(Worker& worker, uint64_t count);
+  /// `is_evidence` is false for a failure that its job or its group may explain.
+  void note_failure(Worker& worker, uint64_t message, bool is_evidence);
+  /// Call this for each delivery that ends, unless only successes end with it.
+  void note_end(Worker& worker, uint64_t message, bool by_get, const Ending& ending);
+  /// Returns true if another worker has a better record, so that no job may die of this one.
+  bool is_outranked(const Worker& worker);
+  /// The streaks stay, so the next failure of a worker may rest it again.
+  void end_rests();
+  /// The resting workers whose fault has been shown, as "NAME on HOST".
+  const std::set<std::string>& failing() const { return failing_; }
+
+ private:
+  const FlowSettings& settings() const { return *queue_.settings().flow; }
+  Worker& enter(ConnectionId connection, const std::string& host, std::string_view name);
+  void survey();
+  bool is_present(const Worker& worker) const;
+  bool is_anybody_working() const;
+  uint64_t probe_ms(const Party& party) const;
+  void count_failure(Party& party, uint64_t message);
+  void tell(Consumer& consumer, Worker& worker);
+  void review();
+
+  const QueueContext& queue_;
+  Consumers& consumers_;
+  std::unordered_map<ConnectionId, Worker> workers_;
+  std::unordered_map<std::string, std::shared_ptr<Party>> hosts_;
+  std::pair<ConnectionId, Worker*> found_{};  // by the latest find()
+  std::set<std::string> failing_;
+  uint64_t entered_ = 0;  // the serial of the latest consumer that is known
+  size_t survey_at_ = 0, surveyed_consumers_ = 0;
+  uint64_t surveyed_ms_ = 0, succeeded_ms_ = 0;
+  uint64_t review_ms_ = UINT64_MAX, reviews_ = 0;  // Nobody rests while no review is due.
+};
+
+}  // namespace tarry
