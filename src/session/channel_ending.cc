@@ -71,6 +71,7 @@ void ChannelEnding::cancel(ChannelConsumer& consumer) {
       connection_.expect_reply([id = consumer.id, connection = &connection_](const QueueReply&) {
         connection->drop_consumer(id);
       });
+  connection_.queues().send_rejections(consumer.queue);
   consumer.queue.handle->cancel(consumer.id, connection_.requester(), token);
 }
 

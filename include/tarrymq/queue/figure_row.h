@@ -89,6 +89,7 @@ enum class Figure : uint8_t {
   groups_planned,
   groups_breaker_open,
   tenants_down_ms,
+  workers_resting,
   workers_failing,
   breaker_open,
   paused,

@@ -474,6 +474,7 @@ inline constexpr auto kFigureTable = std::to_array<FigureRow>({
      .kind = FigureKind::latest,
      .unit = FigureUnit::time_ms,
      .help = "Since when some group that takes turns has had an open breaker"},
+    {.figure = Figure::workers_resting, .help = "1 while some worker gets only probes"},
     {.figure = Figure::workers_failing,
      .help = "Workers that fail what others finish, and get only probes",
      .field = "workers_failing",

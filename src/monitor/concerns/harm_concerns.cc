@@ -104,7 +104,8 @@ void add_failures(const WatchedQueue& one, const TakeConcern& take) {
       counted(count, "message has failed and waits", "messages have failed and wait") +
       " for a retry.";
   const ShareGauge& gauge = one.watch.failures;
-  if (gauge.is_raised) {
+  // While a worker rests, the others have yet to show whose fault the failures are.
+  if (gauge.is_raised && numbers[Figure::workers_resting] == 0) {
     std::string text = gauge.good == 0 ? "All deliveries fail." : "Far more jobs fail than usual.";
     const CauseRow* cause = cause_of(one, gauge, QueueFailures::State::retrying);
     // Jobs that have few retries may all be dead by now.

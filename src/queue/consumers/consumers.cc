@@ -130,13 +130,6 @@ std::optional<MessageHolder> Consumers::holder_of(uint8_t lane, const Position& 
   return found;
 }
 
-const DeliveryList::Entry* Consumers::delivery_of(ConsumerId id, uint8_t lane,
-                                                  const Position& position) {
-  Consumer* consumer = find(id);
-  const Workload* workload = consumer ? &consumer->workload : other_workload(id);
-  return workload ? workload->find(lane, position) : nullptr;
-}
-
 HeldMessages Consumers::held_by(ConnectionId connection) const {
   HeldMessages held;
   for (const Consumer& consumer : all_) {

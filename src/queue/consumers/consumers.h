@@ -117,8 +117,9 @@ class Consumers {
   /// Returns the workload of basic.get for the id 0, or of a consumer that has left, or null.
   Workload* other_workload(ConsumerId id);
   std::optional<MessageHolder> holder_of(uint8_t lane, const Position& position) const;
-  /// Returns the note of a delivery that is out, or null if it needs no acknowledgement.
-  const DeliveryList::Entry* delivery_of(ConsumerId id, uint8_t lane, const Position& position);
+  Workload* workload_of(ConsumerId id) {
+    return find(id) ? &find(id)->workload : other_workload(id);
+  }
   HeldMessages held_by(ConnectionId connection) const;
   /// The earliest times of all workloads.
   struct Ages {

@@ -291,7 +291,8 @@ void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return ho
   DeliveryEnd end = end_of(outcome, settled, settled.run.first);
   end.withdrawn = how.withdrawn;
   end.free = how.free || cut_off;
-  end.delayed = how.delayed && !cut_off;
+  end.delayed = (how.delayed || how.least_delay_ms > 0) && !cut_off;
+  end.is_only_set_aside = !how.delayed;
   end.least_delay_ms = how.least_delay_ms;
   SettleRun rest = settled;
   // Neighbours with one counter may differ in their failures.

@@ -52,7 +52,8 @@ class Breaker {
     return since_ms_ + std::min(pause_ms, settings.breaker_probe_max_ms);
   }
   /// Returns 0 if it lets a delivery go now, and otherwise the time at which it does.
-  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms, Candidate best) const {
+  uint64_t wait_until_ms(const FlowSettings& settings, uint64_t now_ms,
+                         Candidate best = Candidate::old) const {
     const uint64_t next_ms = is_open() ? next_probe_ms(settings, best) : 0;
     return next_ms > now_ms ? next_ms : 0;
   }

@@ -73,12 +73,14 @@ Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get) {
     verdict.counts = row.crashes >= kBlamedCrashes && before.uncleared == 1;
     if (is_chosen && !verdict.counts && row.crashes >= kBlamedCrashes) {
       // The earlier waits were too short for the others to finish.
-      const uint64_t work_ms = std::min(lost_ms_ - loss_.since_ms, kLostWorkMsMax);
+      const uint64_t work_ms = std::min(lost_ms_ - loss_.busy_since_ms, kLostWorkMsMax);
       const uint64_t more = row.doublings + (with_most_ == 1 ? 2U : 1U);
       row.doublings = std::min(std::max(more, doublings_for(work_ms)), kAsideDoublingsMax);
     }
+    // The oldest of several comes back last, so a serial worker finishes the others first.
+    const bool is_last = verdict.stands_for_crash && to_wait_ > 0;
     if (is_chosen || verdict.counts)
-      verdict.wait_ms = static_cast<uint32_t>(kFirstAsideMs << row.doublings);
+      verdict.wait_ms = static_cast<uint32_t>(kFirstAsideMs << row.doublings << is_last);
   }
   if (const auto word = std::bit_cast<uint64_t>(row)) rows_.set(message, word);
   return verdict;

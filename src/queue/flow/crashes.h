@@ -19,6 +19,7 @@ class Crashes {
   struct Loss {
     ConnectionId connection;
     uint64_t since_ms = 0;  // when the oldest of them went out
+    uint64_t busy_since_ms = 0;  // when that became its consumer's oldest
     bool is_orderly = false;
     uint64_t settled_ms = 0;  // when the connection last settled a delivery, or 0
   };

@@ -17,7 +17,8 @@ constexpr Rate kTrialRate{1, 1000, 50};  // flow-spec 23
 
 struct FlowFigures {
   GroupTurns::Counts counts{};
-  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0, workers = 0;
+  uint64_t breaker_open = 0, paused = 0, unsorted = 0, suspects = 0, held_back = 0;
+  uint64_t resting = 0, failing = 0;  // workers
   bool has_tenants = false;
 };
 
@@ -31,7 +32,8 @@ void publish(QueueFigures& figures, const FlowFigures& flow) {
   figures.set(Figure::unsorted, flow.unsorted);
   figures.set(Figure::suspects, flow.suspects);
   figures.set(Figure::held_back, flow.held_back);
-  figures.set(Figure::workers_failing, flow.workers);
+  figures.set(Figure::workers_failing, flow.failing);
+  figures.set(Figure::workers_resting, flow.resting);
   figures.set(Figure::tenants_down_ms, flow.has_tenants && flow.counts.breakers_open > 0
                                            ? flow.counts.breakers_since_ms
                                            : 0);
@@ -145,6 +147,7 @@ void Flow::start_index() {
   ++index_number_;
   streak_.clear();  // The new index has other hashes, so a group would count twice.
   failed_.clear();
+  seeks_evidence_ = false;
   pages_.trim();
   queue_.schedule();
 }
@@ -269,7 +272,7 @@ uint64_t Flow::deliverable_with(uint64_t outside) const {
 Fetch Flow::next(Pick& pick) {
   follow_changes();
   if (held_until_ms() != 0) return Fetch::none;
-  Want want = failed_.empty() ? Want::usual : Want::new_first;
+  Want want = seeks_evidence_ ? Want::new_first : Want::usual;
   if (breaker_.is_open())
     want = breaker_.probes_newest() || probe_wait_ms() != 0 ? Want::newest_new : Want::oldest_new;
   if (!deciding_groups()) return next_ungrouped(lanes_, breaker_, want, pick);
@@ -349,7 +352,8 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
   publish(queue_.figures(), {groups_ ? groups_->turns().counts() : GroupTurns::Counts{},
                              breaker_.is_open(), paused(), messages - std::min(messages, sorted),
                              crashes_.suspect_count(), lanes_.ready() - deliverable_,
-                             workers_.failing().size(), settings().takes_turns});
+                             workers_.is_any_resting(), workers_.failing().size(),
+                             settings().takes_turns});
 }
 
 // -- Settlements, and whose fault a failure is
@@ -357,15 +361,19 @@ void Flow::end_turn(uint64_t messages, uint64_t planned) {
 Workers::Worker* Flow::holder_of(ConsumerId consumer, uint8_t lane, const Position& position) {
   if (const Consumer* one = consumers_.find(consumer))
     return workers_.find(one->request.from.connection);
-  const auto* delivery = consumers_.delivery_of(consumer, lane, position);
+  const Workload* workload = consumers_.other_workload(consumer);
+  const auto* delivery = workload ? workload->find(lane, position) : nullptr;
   return delivery ? workers_.find(delivery->connection) : nullptr;
 }
 
 void Flow::begin_loss(std::span<const SettleRun> runs, bool is_orderly) {
   if (!settings().isolate_suspects) return;
-  Crashes::Loss loss{{}, queue_.now_ms(), is_orderly};
-  if (const auto* oldest = consumers_.delivery_of(runs[0].consumer, runs[0].lane, runs[0].run.first))
-    loss = {oldest->connection, std::min(oldest->since_ms, loss.since_ms), is_orderly};
+  Crashes::Loss loss{{}, queue_.now_ms(), queue_.now_ms(), is_orderly};
+  const Workload* workload = consumers_.workload_of(runs[0].consumer);
+  if (const auto* oldest = workload ? workload->find(runs[0].lane, runs[0].run.first) : nullptr) {
+    loss = {oldest->connection, oldest->since_ms,
+            std::min(workload->busy_since_ms(), queue_.now_ms()), is_orderly};
+  }
   if (const Workers::Worker* worker = workers_.find(loss.connection))
     loss.settled_ms = worker->settled_ms;
   crashes_.begin_loss(loss, runs);
@@ -383,19 +391,19 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   if (ending.lost && settings().isolate_suspects) {
     const auto verdict = rested ? Crashes::Verdict{!ending.orderly}
                                 : crashes_.note_lost(message, consumer == ConsumerId{});
-    how = {!verdict.counts, verdict.wait_ms > 0 || (ending.failure && !ending.orderly), false,
+    how = {!verdict.counts, verdict.counts || (ending.failure && !ending.orderly), false,
            verdict.wait_ms};
     of_worker.failure = verdict.counts || verdict.stands_for_crash;
-    // In a streak, new messages go first, so each worker that exits has different ones.
-    ending.failure = of_worker.failure && (how.delayed || !failed_.empty());
+    // In a streak, each worker that exits may have different messages.
+    ending.lost = !verdict.counts;
+    ending.failure = of_worker.failure && (how.delayed || verdict.wait_ms > 0 || !failed_.empty());
     ending.at_limit = of_worker.at_limit = ending.at_limit && verdict.counts;
   } else if (ending.by_consumer && !rested) {
     crashes_.forget(message, true);
   }
   if (settings().breaker_failures > 0) {
     if (worker && of_worker.failure && blames(*worker, message, of_worker)) {
-      how.free = true;
-      if (worker->rests()) how = {.free = true};
+      how = {.free = true, .least_delay_ms = worker->rests() ? 0 : how.least_delay_ms};
       ending.failure = false;
     }
     if (weigh(message, ending, error) && ending.comes_back) how.free = true;
@@ -407,11 +415,15 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
 /// Returns true if the failure is taken for the worker's fault (flow-spec 48 and 50).
 bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& ending) {
   const bool had_rested = worker.rests();
-  const bool is_outranked = ending.at_limit && workers_.is_outranked(worker);
-  bool is_explained = breaker_.is_open();
+  if (failed_.empty() && !breaker_.is_open()) only_failer_ = worker.connection;
+  if (only_failer_ != worker.connection && !had_rested) only_failer_ = {};
+  bool is_explained = breaker_.is_open() && only_failer_ != worker.connection;
   with_groups([&](Groups& groups) { is_explained |= groups.turns().is_down(message); });
-  workers_.note_failure(worker, message, !is_explained && (had_rested || !ending.retried));
-  return worker.rests() || is_outranked;
+  if (is_explained) return had_rested;
+  const bool is_spared = workers_.note_failure(worker, message, ending);
+  if (worker.rests() && only_failer_ == worker.connection && breaker_.is_open())
+    close_breaker();  // It was alone when that opened.
+  return is_spared;
 }
 
 void Flow::note_successes(std::span<const SettleRun> runs) {
@@ -473,16 +485,20 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   }
   const bool spared = group.spared || breaker_.spares(settings(), queue_.now_ms());
   if (!ending.failure || !sorted || group.under_breaker || breaker_.is_open()) return spared;
+  // Suspects that go back at once have to run before those that wait return.
+  seeks_evidence_ |= !(ending.lost && settings().isolate_suspects);
+  const auto counts = groups_ ? groups_->turns().counts() : GroupTurns::Counts{};
+  if (failed_.empty()) down_before_ = counts.breakers_open;
   const bool saves = failed_.size() >= settings().breaker_failures && ending.at_limit && !spared;
   const uint32_t enough = breaker_.threshold(settings());
   if (failed_.size() < enough && std::ranges::count(failed_, message) == 0)
     failed_.push_back(message);
-  // A message or a group that has failed while others succeeded is no sign of an outage.
-  if (!(has_succeeded_ && (ending.retried || group.had_failed)) &&
+  // A message or a tenant that has failed while others succeeded is no sign of an outage.
+  if (!(has_succeeded_ && (ending.retried || (group.had_failed && settings().takes_turns))) &&
       std::ranges::count(streak_, group.identity) == 0)
     streak_.push_back(group.identity);
-  const uint64_t groups = groups_ ? groups_->turns().counts().groups : 0;
-  const bool all_fail = groups > 1 && streak_.size() >= groups && failed_.size() >= enough;
+  const bool all_fail = counts.groups > 1 && streak_.size() + down_before_ >= counts.groups &&
+                        streak_.size() > size_t{settings().takes_turns} && failed_.size() >= enough;
   if (saves || all_fail || streak_.size() >= enough) open_breaker();
   return spared || saves;
 }
@@ -493,6 +509,8 @@ void Flow::open_breaker() {
   trials_ = {};
   workers_.end_rests();
   if (groups_) groups_->turns().review_all();
+  for (const uint64_t message : failed_)
+    with_groups([&](Groups& groups) { groups.turns().acquit(message); });
 }
 
 void Flow::close_breaker(uint64_t successes) {
@@ -501,6 +519,7 @@ void Flow::close_breaker(uint64_t successes) {
   breaker_.note_successes(settings(), successes == 0 ? 0 : streak_.size(), successes);
   streak_.clear();
   failed_.clear();
+  seeks_evidence_ = false;
   last_error_.clear();
 }
 

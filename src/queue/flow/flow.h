@@ -40,7 +40,7 @@ class Flow {
   /// Returns true if a consumer with room takes whatever is published now.
   bool lets_all_pass() const { return !goes_by_groups() && restricts_nothing(); }
   /// Returns true if nothing but the turns of groups, if there are any, decides what goes next.
-  bool is_calm() const { return restricts_nothing() && failed_.empty(); }
+  bool is_calm() const { return restricts_nothing() && !seeks_evidence_; }
 
   /// Call this when the queue's settings have changed.
   void configure();
@@ -159,6 +159,9 @@ class Flow {
   std::vector<uint64_t> streak_;  // the groups and keyless messages that count toward opening
   std::vector<uint64_t> failed_;  // its first messages, whatever their groups and their pasts
   bool has_succeeded_ = false;    // since the breaker was last open
+  bool seeks_evidence_ = false;   // New messages go first (flow-spec 20).
+  ConnectionId only_failer_;      // in that streak, or 0
+  uint64_t down_before_ = 0;      // the groups whose breakers were open when it began
   bool groups_have_newcomer_ = false;
   std::string last_error_;
   Crashes crashes_{queue_};

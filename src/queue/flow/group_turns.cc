@@ -414,9 +414,9 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     group.failures += group.failures < enough;
     group.fresh_failures += !ending.retried || !group.has_succeeded;
   }
-  // A group that is often empty has no past, so it also goes by what its queue has seen.
+  // A group that is often empty has no past, so it also goes by those of the others.
   if (standing.spared || group.fresh_failures >= std::max(group.breaker.threshold(settings()),
-                                                          queue_breaker_.threshold(settings()))) {
+                                                          usual_.threshold(settings()))) {
     group.has_succeeded = false;
     group.breaker.open(queue_.now_ceil_ms());
     if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();
@@ -445,9 +445,18 @@ void GroupTurns::note_late_success(uint64_t message) {
 
 void GroupTurns::close_breaker(Group& group, uint32_t successes) {
   counts_.breakers_open -= breaker_is_open(group);
-  group.breaker.note_successes(settings(), successes * group.fresh_failures, successes);
+  for (Breaker* one : {&group.breaker, &usual_})
+    one->note_successes(settings(), uint64_t{successes} * group.fresh_failures, successes);
   group.streak = 0;
   group.failures = group.fresh_failures = 0;
+}
+
+void GroupTurns::acquit(uint64_t message) {
+  const Ref ref = index_.find_member(message);
+  if (ref == 0) return;
+  const Ref group = index_.see_member(ref).group;
+  if (breaker_is_open(index_.see_group(group))) close_breaker(index_.group(group));
+  review(group);
 }
 
 void GroupTurns::close_breakers() {

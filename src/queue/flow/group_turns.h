@@ -56,6 +56,8 @@ class GroupTurns {
   /// go on are found in the background.
   void configure();
   void close_breakers();
+  /// Another party is to blame for the streak of this message's group.
+  void acquit(uint64_t message);
   void review_all() { reviewed_ = 0; }
 
   // -- For Groups
@@ -161,6 +163,7 @@ class GroupTurns {
   Ticket awaited_ = 0;
   size_t reviewed_ = SIZE_MAX;  // The slots from this one on have yet to learn of new settings.
   std::set<uint64_t> purging_;  // hashes
+  Breaker usual_;  // It never opens, and learns from the streaks of all groups.
   uint32_t next_streak_ = 1, closed_below_ = 0;
   RateBucket pace_;  // of the messages that came back while the disk refused writes
   bool again_is_next_ = true;

@@ -11,18 +11,22 @@ constexpr size_t kWorkersComparedMax = 256;
 constexpr uint32_t kProbesOfProof = 2;
 
 /// 2 is for a worker whose latest job has succeeded, 1 for an unproven one, and 0 after a failure.
-int record_of(const Workers::Worker& worker) {
-  if (worker.is_failing) return 0;
-  return worker.succeeded_ms != 0 ? 2 : !worker.host->is_failing;
+/// Against a worker from elsewhere, an unproven one answers for its host.
+int record_of(const Workers::Worker& worker, const Workers::Worker& against) {
+  if (worker.in_a_row > 0) return 0;
+  return worker.has_succeeded ? 2 : worker.host == against.host || worker.host->in_a_row < 2;
+}
+
+bool is_present(const Workers::Worker& worker) {
+  return worker.is_subscribed || worker.polls || record_of(worker, worker) == 2;
 }
 
 }  // namespace
 
 Workers::Worker* Workers::find(ConnectionId connection) {
-  if (found_.second && found_.first == connection) return found_.second;
+  if (found_ && found_->connection == connection) return found_;
   const auto found = workers_.find(connection);
-  if (found == workers_.end()) return nullptr;
-  return (found_ = {connection, &found->second}).second;
+  return found_ = found == workers_.end() ? nullptr : &found->second;
 }
 
 Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host,
@@ -33,6 +37,7 @@ Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host
     auto& party = hosts_[host];
     if (!party) party = std::make_shared<Party>();
     worker = &workers_[connection];
+    worker->connection = connection;
     worker->host = party;
     worker->name = "'" + std::string(name) + "' on " + host;
     surveyed_ms_ = 0;
@@ -52,36 +57,34 @@ void Workers::survey() {
       worker->is_subscribed |= consumer.active && !consumer.paused && !consumer.overdue.hung;
     }
   }
-  found_ = {};
+  found_ = nullptr;
   std::erase_if(workers_, [&](const auto& one) {
     return one.second.gets == 0 && one.second.seen_ms + kWorkerAwayMs < now_ms;
   });
   std::erase_if(hosts_, [&](const auto& one) {
     const Party& host = *one.second;
-    return one.second.use_count() == 1 && (!host.is_failing || host.seen_ms + kHostAwayMs < now_ms);
+    return one.second.use_count() == 1 && (host.in_a_row == 0 || host.seen_ms + kHostAwayMs < now_ms);
   });
   survey_at_ = 2 * workers_.size() + consumers_.count() + 16;
 }
 
-bool Workers::is_present(const Worker& worker) const {
-  return worker.is_subscribed || worker.polls ||
-         (record_of(worker) == 2 && worker.succeeded_ms + kWorkerAwayMs >= queue_.now_ms());
+void Workers::survey_unless_current() {
+  if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
 }
 
 bool Workers::is_anybody_working() const {
   return std::ranges::any_of(
-      workers_, [this](const auto& one) { return is_present(one.second) && !one.second.rests(); });
+      workers_, [](const auto& one) { return is_present(one.second) && !one.second.rests(); });
 }
 
 bool Workers::is_outranked(const Worker& worker) {
-  const int record = record_of(worker);
-  if (record == 2 || workers_.size() == 1) return false;
-  if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
+  if (record_of(worker, worker) == 2 || workers_.size() == 1) return false;
+  survey_unless_current();
   size_t left = kWorkersComparedMax;
   for (const auto& [connection, other] : workers_) {
     // A worker that leaves after each job must not outrank its own successors.
-    if (is_present(other) && std::min(record_of(other), other.is_subscribed ? 2 : 1) > record)
-      return true;
+    const int record = std::min(record_of(other, worker), other.is_subscribed ? 2 : 1);
+    if (is_present(other) && record > record_of(worker, other)) return true;
     if (--left == 0) break;
   }
   return false;
@@ -90,30 +93,41 @@ bool Workers::is_outranked(const Worker& worker) {
 // -- Streaks
 
 void Workers::note_successes(Worker& worker, uint64_t count) {
-  worker.seen_ms = worker.settled_ms = worker.succeeded_ms = succeeded_ms_ = queue_.now_ms();
+  worker.seen_ms = worker.settled_ms = succeeded_ms_ = queue_.now_ms();
+  const bool is_new = !std::exchange(worker.has_succeeded, true);
+  usual_.note_successes(settings(), std::max(worker.failures, is_new * worker.host->failures),
+                        count);
   for (Party* party : {static_cast<Party*>(&worker), worker.host.get()}) {
     if (party->breaker.is_open()) review_ms_ = 0;
     party->breaker.note_successes(settings(), std::exchange(party->failures, 0), count);
-    party->is_failing = false;
+    party->in_a_row = 0;
   }
 }
 
-void Workers::count_failure(Party& party, uint64_t message) {
-  if (std::exchange(party.last_failed, message) == message && party.failures > 0) return;
-  if (++party.failures < party.breaker.threshold(settings()) || party.breaker.is_open()) return;
-  if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
+uint32_t Workers::threshold_of(const Party& party) const {
+  return std::max(party.breaker.threshold(settings()), usual_.threshold(settings()));
+}
+
+void Workers::count_failure(Party& party) {
+  if (++party.failures < threshold_of(party) || party.breaker.is_open()) return;
+  survey_unless_current();
   party.breaker.open(queue_.now_ceil_ms());
   is_anybody_working() ? void(review_ms_ = 0) : party.breaker.close();
 }
 
-void Workers::note_failure(Worker& worker, uint64_t message, bool is_evidence) {
-  worker.is_failing = worker.host->is_failing = true;
-  if (!is_evidence) return;
-  if (worker.failures == 0) {
-    worker.host->name = worker.name;
-    count_failure(*worker.host, message);
+bool Workers::note_failure(Worker& worker, uint64_t message, const Ending& ending) {
+  const bool is_spared = worker.rests() || (ending.at_limit && is_outranked(worker));
+  Party& host = *worker.host;
+  host.name = worker.name;
+  // One connection alone cannot rest its host.
+  const bool counts_for_host = worker.failures + 1 < std::max(settings().breaker_failures, 2U);
+  for (Party* party : {&host, static_cast<Party*>(&worker)}) {
+    const bool is_same = std::exchange(party->last_failed, message) == message;
+    const bool may_be_job = (++party->in_a_row > 1 && is_same) || ending.retried;
+    if ((is_spared || !may_be_job) && (party != &host || counts_for_host || host.breaker.is_open()))
+      count_failure(*party);
   }
-  count_failure(worker, message);
+  return is_spared || worker.rests();
 }
 
 void Workers::note_end(Worker& worker, uint64_t message, bool by_get, const Ending& ending) {
@@ -124,11 +138,11 @@ void Workers::note_end(Worker& worker, uint64_t message, bool by_get, const Endi
   if (!worker.rests()) return;
   worker.breaker.note_settled(message, queue_.now_ceil_ms());
   worker.host->breaker.note_settled(message, queue_.now_ceil_ms());
-  review_ms_ = std::min(review_ms_, std::max(probe_ms(worker), probe_ms(*worker.host)));
+  review_ms_ = std::min(review_ms_, probe_ms(worker));
 }
 
 void Workers::end_rests() {
-  if (review_ms_ == UINT64_MAX) return;
+  if (!is_any_resting()) return;
   for (auto& [connection, worker] : workers_) worker.breaker.close();
   for (auto& [name, host] : hosts_) host->breaker.close();
   for (Consumer& consumer : consumers_.all()) consumers_.allow(consumer, UINT32_MAX);
@@ -138,14 +152,15 @@ void Workers::end_rests() {
 
 // -- Probes
 
-uint64_t Workers::probe_ms(const Party& party) const {
-  return party.breaker.wait_until_ms(settings(), queue_.now_ms(), Breaker::Candidate::old);
+uint64_t Workers::probe_ms(const Worker& worker) const {
+  return std::max(worker.breaker.wait_until_ms(settings(), queue_.now_ms()),
+                  worker.host->breaker.wait_until_ms(settings(), queue_.now_ms()));
 }
 
 bool Workers::note_get(ConnectionId connection, const std::string& host) {
   Worker& worker = enter(connection, host, "basic.get");
   worker.polls = true;
-  return probe_ms(worker) == 0 && probe_ms(*worker.host) == 0;
+  return probe_ms(worker) == 0;
 }
 
 void Workers::note_delivery(ConnectionId connection, Consumer* consumer, uint64_t message) {
@@ -158,7 +173,7 @@ void Workers::note_delivery(ConnectionId connection, Consumer* consumer, uint64_
 
 void Workers::tell(Consumer& consumer, Worker& worker) {
   if (!worker.rests()) return consumers_.allow(consumer, UINT32_MAX);
-  const uint64_t next_ms = std::max(probe_ms(worker), probe_ms(*worker.host));
+  const uint64_t next_ms = probe_ms(worker);
   if (next_ms != 0) review_ms_ = std::min(review_ms_, next_ms);
   Party& party = worker.host->breaker.is_open() ? *worker.host : worker;
   const bool probes = next_ms == 0 && consumer.room_in_prefetch() > 0 &&
@@ -180,11 +195,9 @@ void Workers::review() {
   }
   failing_.clear();
   const auto name = [this](const Party& party) {
-    const Breaker& breaker = party.breaker;
-    const bool is_proven = breaker.is_open() && breaker.probes() >= kProbesOfProof &&
-                           party.failures >= breaker.threshold(settings()) + kProbesOfProof &&
-                           succeeded_ms_ >= breaker.opened_ms();
-    if (is_proven) failing_.insert(party.name);
+    if (party.breaker.probes() >= kProbesOfProof && succeeded_ms_ >= party.breaker.opened_ms() &&
+        party.failures >= party.breaker.threshold(settings()) + kProbesOfProof)
+      failing_.insert(party.name);
   };
   for (const auto& [address, host] : hosts_) name(*host);
   for (const auto& [connection, worker] : workers_) {
@@ -200,8 +213,7 @@ void Workers::prepare() {
     if (!worker.rests()) continue;
     consumers_.allow(*it, 0);
     // The consumer that could have taken the probe may have left.
-    if (probe_ms(worker) == 0 && probe_ms(*worker.host) == 0)
-      review_ms_ = std::min(review_ms_, surveyed_ms_ + 1);
+    if (probe_ms(worker) == 0) review_ms_ = std::min(review_ms_, surveyed_ms_ + 1);
   }
   entered_ = consumers_.added_count();
   if (review_ms_ <= queue_.now_ms()) review();

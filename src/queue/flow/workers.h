@@ -20,16 +20,18 @@ class Workers {
   struct Party {
     Breaker breaker;
     std::string name;  // A host has that of its latest worker that has failed.
-    uint64_t last_failed = 0, seen_ms = 0;
+    uint64_t seen_ms = 0;
+    uint64_t last_failed = 0;
     uint64_t probed_in = 0;  // the review that last let one of its consumers take a probe
-    uint32_t failures = 0;   // of a host, its workers that have failed
-    bool is_failing = false;
+    uint32_t failures = 0;   // that count toward its streak
+    uint32_t in_a_row = 0;   // failures of any sort
   };
   struct Worker : Party {
+    ConnectionId connection;
     std::shared_ptr<Party> host;
-    uint64_t settled_ms = 0, succeeded_ms = 0;
+    uint64_t settled_ms = 0;
     uint32_t gets = 0;  // that it holds
-    bool is_subscribed = false, polls = false;
+    bool has_succeeded = false, is_subscribed = false, polls = false;
     bool rests() const { return breaker.is_open() || host->breaker.is_open(); }
   };
 
@@ -46,14 +48,13 @@ class Workers {
 
   Worker* find(ConnectionId connection);
   void note_successes(Worker& worker, uint64_t count);
-  /// `is_evidence` is false for a failure that its job or its group may explain.
-  void note_failure(Worker& worker, uint64_t message, bool is_evidence);
+  /// Returns true if the failure costs the job nothing.
+  bool note_failure(Worker& worker, uint64_t message, const Ending& ending);
   /// Call this for each delivery that ends, unless only successes end with it.
   void note_end(Worker& worker, uint64_t message, bool by_get, const Ending& ending);
-  /// Returns true if another worker has a better record, so that no job may die of this one.
-  bool is_outranked(const Worker& worker);
   /// The streaks stay, so the next failure of a worker may rest it again.
   void end_rests();
+  bool is_any_resting() const { return review_ms_ != UINT64_MAX; }
   /// The resting workers whose fault has been shown, as "NAME on HOST".
   const std::set<std::string>& failing() const { return failing_; }
 
@@ -61,10 +62,12 @@ class Workers {
   const FlowSettings& settings() const { return *queue_.settings().flow; }
   Worker& enter(ConnectionId connection, const std::string& host, std::string_view name);
   void survey();
-  bool is_present(const Worker& worker) const;
+  void survey_unless_current();
   bool is_anybody_working() const;
-  uint64_t probe_ms(const Party& party) const;
-  void count_failure(Party& party, uint64_t message);
+  bool is_outranked(const Worker& worker);
+  uint64_t probe_ms(const Worker& worker) const;
+  uint32_t threshold_of(const Party& party) const;
+  void count_failure(Party& party);
   void tell(Consumer& consumer, Worker& worker);
   void review();
 
@@ -72,11 +75,12 @@ class Workers {
   Consumers& consumers_;
   std::unordered_map<ConnectionId, Worker> workers_;
   std::unordered_map<std::string, std::shared_ptr<Party>> hosts_;
-  std::pair<ConnectionId, Worker*> found_{};  // by the latest find()
+  Worker* found_ = nullptr;  // by the latest find()
   std::set<std::string> failing_;
   uint64_t entered_ = 0;  // the serial of the latest consumer that is known
   size_t survey_at_ = 0, surveyed_consumers_ = 0;
   uint64_t surveyed_ms_ = 0, succeeded_ms_ = 0;
+  Breaker usual_;  // It never opens, and learns from the streaks of all workers.
   uint64_t review_ms_ = UINT64_MAX, reviews_ = 0;  // Nobody rests while no review is due.
 };
 

@@ -22,6 +22,7 @@ struct DeliveryEnd {
   bool record_matters = false;  // It may have expired, or its worker may have published a copy.
   bool is_spared = false;       // This return is no failure (retry-spec 55).
   uint32_t least_delay_ms = 0;  // It is set aside after a crash (flow-spec 28).
+  bool is_only_set_aside = false;
   uint32_t spared = 0;          // So many of the earlier ones were none.
 
   uint32_t earlier_failures() const { return counter - spared; }

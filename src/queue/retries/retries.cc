@@ -156,7 +156,8 @@ uint32_t Retries::delay_ms_of(const DeliveryEnd& end, std::optional<uint64_t> as
   if (asked_ms)
     return static_cast<uint32_t>(
         std::min({*asked_ms, retry.max_ms.value_or(kDelayMsMax), kDelayMsMax}));
-  if (!queue_.settings().retry_enabled && end.least_delay_ms > 0) return end.least_delay_ms;
+  if (end.least_delay_ms > 0 && (end.is_only_set_aside || !queue_.settings().retry_enabled))
+    return end.least_delay_ms;
   uint64_t delay_ms = retry_delay_ms(retry, end.delay_number());
   if (retry.jitter_percent > 0) delay_ms = jittered_delay_ms(retry, delay_ms, jitter_() >> 20);
   return std::max(static_cast<uint32_t>(delay_ms), end.least_delay_ms);

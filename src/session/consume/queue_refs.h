@@ -36,6 +36,10 @@ class QueueRefs {
   /// Order within a queue is kept; what is contiguous with the run before is joined to it.
   void settle(QueueRef& ref, Outcome outcome, const SettleRun& run);
   void flush();
+  /// A queue that hears of a consumer's end first takes its rejections for a prefetch handed back.
+  void send_rejections(QueueRef& ref) {
+    if (ref.outcome == Outcome::reject_requeue || ref.outcome == Outcome::nack_requeue) send(ref);
+  }
 
  private:
   void touch(QueueRef& ref) {
