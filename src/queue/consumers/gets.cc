@@ -19,7 +19,7 @@ void Gets::refuse_all(const QueueReply& reply) {
 Fetch Gets::find(Request& request, Pick& pick) {
   if (Flow* flow = request.peek ? nullptr : queue_.flow) {
     if (!flow->may_get(request.from.connection, request.host)) return Fetch::none;
-    const Fetch fetch = flow->next(pick);
+    const Fetch fetch = flow->next(pick, true);
     if (fetch != Fetch::none) return fetch;
     // A rejected message keeps its place in its group until its record has been read.
     const bool waits = retries_.has_undecided_from(request.asked_ms) ||

@@ -18,6 +18,7 @@ class Breaker {
   Breaker() = default;
   bool is_open() const { return opened_ms_ != 0; }
   uint64_t opened_ms() const { return opened_ms_; }
+  bool has_probe_out() const { return probe_out_; }
   uint32_t probes() const { return probes_; }
   /// Returns the length of the streak that opens it.
   uint32_t threshold(const FlowSettings& settings) const {

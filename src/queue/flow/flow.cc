@@ -208,8 +208,10 @@ void Flow::prepare() {
 }
 
 /// Returns 0 if the queue as a whole may deliver, and otherwise the time at which it may.
-uint64_t Flow::held_until_ms() const {
-  uint64_t probe_ms = probe_wait_ms();
+uint64_t Flow::held_until_ms(bool by_get) const {
+  // A subscriber is always quicker than a poller, and may be the one that is broken.
+  const bool is_owed = by_get && is_pollers_turn_ && !breaker_.has_probe_out();
+  uint64_t probe_ms = is_owed ? 0 : probe_wait_ms();
   if (probe_ms != 0 && groups_ && groups_->turns().has_untried())
     probe_ms = std::min(probe_ms, trials_.wait_until_ms(kTrialRate, queue_.time()));
   return std::max({paused() ? settings().paused_until_ms : 0, rate_wait_ms(), probe_ms});
@@ -269,9 +271,9 @@ uint64_t Flow::deliverable_with(uint64_t outside) const {
   return std::min({count, ready, flow.rate ? in_a_second(*flow.rate) : ready});
 }
 
-Fetch Flow::next(Pick& pick) {
+Fetch Flow::next(Pick& pick, bool by_get) {
   follow_changes();
-  if (held_until_ms() != 0) return Fetch::none;
+  if (held_until_ms(by_get) != 0) return Fetch::none;
   Want want = seeks_evidence_ ? Want::new_first : Want::usual;
   if (breaker_.is_open())
     want = breaker_.probes_newest() || probe_wait_ms() != 0 ? Want::newest_new : Want::oldest_new;
@@ -284,6 +286,7 @@ Fetch Flow::next(Pick& pick) {
 
 void Flow::note_handed_out(const Pick& pick) {
   const uint64_t message = pick.message();
+  is_pollers_turn_ = breaker_.is_open();
   if (settings().rate) bucket_.spend(*settings().rate, queue_.time());
   if (probe_wait_ms() != 0 && groups_ && groups_->turns().has_untried()) {
     trials_.spend(kTrialRate, queue_.time());
@@ -297,6 +300,7 @@ void Flow::note_handed_out(const Pick& pick) {
 
 void Flow::note_got(const Pick& pick, ConnectionId connection) {
   note_handed_out(pick);
+  is_pollers_turn_ = false;
   workers_.note_delivery(connection, nullptr, pick.message());
 }
 
@@ -418,7 +422,7 @@ bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& endin
   if (failed_.empty() && !breaker_.is_open()) only_failer_ = worker.connection;
   if (only_failer_ != worker.connection && !had_rested) only_failer_ = {};
   bool is_explained = breaker_.is_open() && only_failer_ != worker.connection;
-  with_groups([&](Groups& groups) { is_explained |= groups.turns().is_down(message); });
+  with_groups([&](Groups& all) { is_explained |= all.turns().is_down(message, ending.at_limit); });
   if (is_explained) return had_rested;
   const bool is_spared = workers_.note_failure(worker, message, ending);
   if (worker.rests() && only_failer_ == worker.connection && breaker_.is_open())
@@ -507,6 +511,7 @@ void Flow::open_breaker() {
   breaker_.open(queue_.now_ceil_ms());
   has_succeeded_ = false;
   trials_ = {};
+  is_pollers_turn_ = false;
   workers_.end_rests();
   if (groups_) groups_->turns().review_all();
   for (const uint64_t message : failed_)

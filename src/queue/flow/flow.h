@@ -60,7 +60,7 @@ class Flow {
   /// A rate with room counts with a second's worth, or a scaler would never add a worker for it.
   uint64_t deliverable_with(uint64_t outside) const;
   /// Finds the next message. After Fetch::pending, a turn follows.
-  Fetch next(Pick& pick);
+  Fetch next(Pick& pick, bool by_get = false);
   void note_handed_out(const Pick& pick);
   /// Returns false while this worker rests. The HTTP API has no host, and is no worker.
   bool may_get(ConnectionId connection, const std::string& host) {
@@ -129,7 +129,7 @@ class Flow {
     return settings().rate ? bucket_.wait_until_ms(*settings().rate, queue_.time()) : 0;
   }
   Groups* deciding_groups() const { return goes_by_groups() ? groups_.get() : nullptr; }
-  uint64_t held_until_ms() const;
+  uint64_t held_until_ms(bool by_get = false) const;
   uint64_t probe_wait_ms() const {
     return breaker_.wait_until_ms(settings(), queue_.now_ms(), best_probe());
   }
@@ -162,6 +162,7 @@ class Flow {
   bool seeks_evidence_ = false;   // New messages go first (flow-spec 20).
   ConnectionId only_failer_;      // in that streak, or 0
   uint64_t down_before_ = 0;      // the groups whose breakers were open when it began
+  bool is_pollers_turn_ = false;  // The latest probe went to a subscriber.
   bool groups_have_newcomer_ = false;
   std::string last_error_;
   Crashes crashes_{queue_};

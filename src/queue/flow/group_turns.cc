@@ -380,11 +380,12 @@ void GroupTurns::note_delivery(Group& group, const Member& member, uint64_t mess
 
 // -- Breakers
 
-bool GroupTurns::is_down(uint64_t message) {
+bool GroupTurns::is_down(uint64_t message, bool certain) {
   const Ref ref = index_.find_member(message);
   if (ref == 0) return false;
   const Group& group = index_.see_group(index_.see_member(ref).group);
-  return group.key_bytes > 0 && group.has_failed && !group.has_succeeded;
+  return breaker_is_open(group) ||
+         (!certain && group.key_bytes > 0 && group.has_failed && !group.has_succeeded);
 }
 
 GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& ending,

@@ -87,8 +87,9 @@ class GroupTurns {
   Ticket awaited_ticket() const {
     return gates_.empty() || gates_.front().ticket > awaited_ ? 0 : awaited_;
   }
-  /// Returns true if the message's group has failed, and nothing shows that it can succeed.
-  bool is_down(uint64_t message);
+  /// Returns true if the breaker of the message's group is open. Unless it has to be `certain`, it
+  /// is enough that the group has failed and nothing shows that it can succeed.
+  bool is_down(uint64_t message, bool certain);
   /// Failures add to no streak while `under_queue_breaker` is set.
   Standing note_settled(uint64_t message, const Ending& ending, bool under_queue_breaker);
   /// This is note_settled() for acknowledgements.
