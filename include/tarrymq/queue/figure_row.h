@@ -88,7 +88,7 @@ enum class Figure : uint8_t {
   groups_halted,
   groups_planned,
   groups_breaker_open,
-  tenants_down_ms,
+  tenants_down,
   workers_resting,
   workers_failing,
   breaker_open,

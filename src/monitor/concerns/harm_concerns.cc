@@ -58,21 +58,22 @@ bool add_breaker(const WatchedQueue& one, const TakeConcern& take) {
   const QueueNumbers& numbers = one.queue.numbers;
   const uint64_t groups = numbers[Figure::groups_breaker_open], held = backlog_of(numbers);
   if (groups + numbers[Figure::breaker_open] == 0) return false;
-  const bool is_whole = numbers[Figure::breaker_open] != 0;
   const CauseRow* cause = one.failures.breaker;
+  // A breaker that the count of causes has missed has only just opened.
+  const uint64_t opened_ms = cause != nullptr ? cause->breaker_since_ms : one.terms.now_ms;
+  const bool is_whole =
+      numbers[Figure::breaker_open] != 0 || (groups > 1 && groups == numbers[Figure::groups] &&
+                                             cause != nullptr && one.watch.acked_ms < opened_ms);
   Concern concern = outage(
       one, ConcernKind::breaker,
       is_whole ? "The breaker is open and holds back " + counted(held, "message.", "messages.")
                : counted(groups, "group has", "groups have") + " an open breaker.",
       is_whole ? held : groups, cause);
-  // A breaker that the count of causes has missed has only just opened.
-  const uint64_t opened_ms = cause != nullptr ? cause->breaker_since_ms : one.terms.now_ms;
   concern.since_ms = concern.since_ms != 0 ? std::min(concern.since_ms, opened_ms) : opened_ms;
-  // Some tenant is always down. That matters if the user has said so, or if nobody succeeds.
-  if (const uint64_t down_ms = numbers[Figure::tenants_down_ms]; down_ms != 0 && !is_whole) {
+  // Some tenant is always down. That matters if the user has said so.
+  if (numbers[Figure::tenants_down] != 0 && !is_whole) {
     const uint64_t age_ms = wait_of(numbers, one.terms.now_ms, one.terms.may_be_held);
-    concern.needs_action = age_ms >= one.terms.max_wait_ms.value_or(UINT64_MAX) ||
-                           (groups > 1 && one.watch.acked_ms < down_ms);
+    concern.needs_action = age_ms >= one.terms.max_wait_ms.value_or(UINT64_MAX);
     if (!concern.needs_action) concern.shown = Shown::in_list;
   }
   take(std::move(concern));

@@ -183,7 +183,7 @@ uint64_t QueueWatch::follow_other_tenants(const Moment& moment, uint64_t others,
 
 void QueueWatch::observe_wait(const Moment& moment, const QueueNumbers& numbers,
                               const WatchTerms& terms, uint64_t acked, Harm& harm) {
-  const bool has_tenants_down = numbers[Figure::tenants_down_ms] != 0;
+  const bool has_tenants_down = numbers[Figure::tenants_down] != 0;
   const uint64_t ready = numbers[Figure::ready];
   const uint64_t held =
       has_tenants_down

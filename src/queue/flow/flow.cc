@@ -34,9 +34,7 @@ void publish(QueueFigures& figures, const FlowFigures& flow) {
   figures.set(Figure::held_back, flow.held_back);
   figures.set(Figure::workers_failing, flow.failing);
   figures.set(Figure::workers_resting, flow.resting);
-  figures.set(Figure::tenants_down_ms, flow.has_tenants && flow.counts.breakers_open > 0
-                                           ? flow.counts.breakers_since_ms
-                                           : 0);
+  figures.set(Figure::tenants_down, flow.has_tenants ? flow.counts.breakers_open : 0);
 }
 
 bool has_ready_newcomer(const Lanes& lanes, const Breaker& breaker) {
@@ -419,14 +417,21 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
 /// Returns true if the failure is taken for the worker's fault (flow-spec 48 and 50).
 bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& ending) {
   const bool had_rested = worker.rests();
-  if (failed_.empty() && !breaker_.is_open()) only_failer_ = worker.connection;
-  if (only_failer_ != worker.connection && !had_rested) only_failer_ = {};
-  bool is_explained = breaker_.is_open() && only_failer_ != worker.connection;
-  with_groups([&](Groups& all) { is_explained |= all.turns().is_down(message, ending.at_limit); });
+  const bool is_successor =
+      worker.host == only_host_ && !worker.has_succeeded && worker.in_a_row == 0;
+  if ((failed_.empty() && !breaker_.is_open()) || is_successor) {
+    only_failer_ = worker.connection;
+    only_host_ = worker.host;
+  }
+  const bool is_alone = only_host_ && only_failer_ == worker.connection;
+  if (!is_alone && !had_rested) only_host_ = nullptr;
+  bool is_explained = breaker_.is_open() && !is_alone;
+  with_groups([&](Groups& groups) {
+    is_explained |= groups.turns().is_down(message, ending.at_limit || is_alone);
+  });
   if (is_explained) return had_rested;
   const bool is_spared = workers_.note_failure(worker, message, ending);
-  if (worker.rests() && only_failer_ == worker.connection && breaker_.is_open())
-    close_breaker();  // It was alone when that opened.
+  if (worker.rests() && is_alone && breaker_.is_open()) close_breaker();
   return is_spared;
 }
 

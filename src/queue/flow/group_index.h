@@ -47,13 +47,14 @@ struct Group {
   Line line;
   uint8_t failures;                // the different messages in that streak
   uint8_t fresh_failures;          // those of them that had not failed before the last success
+  uint8_t in_a_row;                // all failures of that streak
   uint8_t gate_rounds : 3;         // how many syncs it has waited for in a row
   bool gate_again : 1, in_use : 1;
   bool has_failed : 1;     // since its last success, or it is being tried under the breaker
   bool has_succeeded : 1;  // since its breaker was last open
   bool behind_plan : 1;    // It counts among the groups that a planned job holds up.
   uint8_t key_bytes;  // 0 for the messages without a key
-  std::array<char, 41> key;
+  std::array<char, 40> key;
   Ref key_rest;
 
   uint32_t& count(Member::State state) { return counts[state - 1]; }

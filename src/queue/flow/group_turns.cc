@@ -416,8 +416,9 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
     group.fresh_failures += !ending.retried || !group.has_succeeded;
   }
   // A group that is often empty has no past, so it also goes by those of the others.
-  if (standing.spared || group.fresh_failures >= std::max(group.breaker.threshold(settings()),
-                                                          usual_.threshold(settings()))) {
+  const uint32_t most = std::max(group.breaker.threshold(settings()), usual_.threshold(settings()));
+  group.in_a_row += group.in_a_row < most;
+  if (standing.spared || (group.fresh_failures >= enough && group.in_a_row >= most)) {
     group.has_succeeded = false;
     group.breaker.open(queue_.now_ceil_ms());
     if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();
@@ -449,7 +450,7 @@ void GroupTurns::close_breaker(Group& group, uint32_t successes) {
   for (Breaker* one : {&group.breaker, &usual_})
     one->note_successes(settings(), uint64_t{successes} * group.fresh_failures, successes);
   group.streak = 0;
-  group.failures = group.fresh_failures = 0;
+  group.failures = group.fresh_failures = group.in_a_row = 0;
 }
 
 void GroupTurns::acquit(uint64_t message) {
