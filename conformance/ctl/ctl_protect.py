@@ -62,7 +62,7 @@ def test_a_second_call_changes_only_what_it_names(rig):
     assert rig.json("protect", "^mail", "--jitter", "5")["name"] == "mine"
 
 
-def test_all_queues_that_last_are_covered_but_an_unmarked_rule_has_only_work_queues(rig, broker):
+def test_names_leave_queues_out_only_with_apply_to_work_queues(rig, broker):
     others = dict.fromkeys(("w@h.celery.pidbox", "celeryev.1", "celery_delayed_3", "default.DQ", "default.XQ",
                             "delay_messages__1000_retry", "pay_error", "pay_skipped", "pay.dlq", "pay.reply"), {})
     others |= {"later": {"x-message-ttl": 5, **dead_letters_to("plain")}, "plain.retry": dead_letters_to("plain"),
@@ -77,10 +77,13 @@ def test_all_queues_that_last_are_covered_but_an_unmarked_rule_has_only_work_que
     with pika.BlockingConnection(pika.URLParameters(broker.url)) as connection:
         connection.channel().queue_declare("private", exclusive=True)
         unnamed = connection.channel().queue_declare("").method.queue
+
+        def left_out(*options):
+            return {one["queue"] for one in rig.json("protect", ".*", *options)["left_out"]}
+        assert rules_of_queues(rig) == covered | dict.fromkeys((unnamed, "x.pidbox"), "protect-all")
+        assert left_out() == {"private", "failed-messages"}
+        assert left_out("--apply-to", "work_queues") == {"private", unnamed, "x.pidbox", "failed-messages"}
         assert rules_of_queues(rig) == covered
-        answer = rig.json("protect", ".*")
-        assert {one["queue"] for one in answer["left_out"]} == {"private", unnamed, "x.pidbox", "failed-messages"}
-        assert set(answer["standing_by"]) == set(others)
     assert rig.json("protect", "^pay_error$")["protected"] == ["pay_error"]
     definitions = rig.api("GET", "definitions")
     rig.run("retry_rule_clear", "protect-all")

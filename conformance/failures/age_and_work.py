@@ -28,11 +28,11 @@ def rig() -> Iterator[Rig]:
         yield made
 
 
-def filled(rig: Rig, queue: str, count: int, arguments: object = None, **headers: object) -> Any:
+def filled(rig: Rig, queue: str, count: int, arguments: object = None, body: bytes = b"m", **headers: object) -> Any:
     channel = rig.connect("/").channel()
     channel.queue_declare(queue, durable=True, arguments=arguments)
     for _ in range(count):
-        channel.basic_publish("", queue, b"m", pika.BasicProperties(headers=headers))
+        channel.basic_publish("", queue, body, pika.BasicProperties(headers=headers))
     channel.queue_declare(queue, passive=True)
     return channel
 
@@ -143,9 +143,11 @@ def test_planned_messages_have_a_metric_and_do_not_wait_in_top(rig: Rig) -> None
 
 def test_a_worker_that_hangs_is_stuck_and_one_that_holds_scheduled_tasks_is_not(rig: Rig) -> None:
     # The hung ones come last, so the others would be listed by the time that they are.
-    etas = {"celery": "2099-01-01T00:00:00+00:00", "default.DQ": None, "hangs": None, "overdue": None}
+    etas = {"celery": "2099-01-01T00:00:00+00:00", "dramatiq": None, "hangs.DQ": None, "overdue": None}
+    delayed = b'{"queue_name":"default.DQ","actor_name":"add","options":{"eta":4070908800000}}'
     for queue, eta in etas.items():
-        channel = filled(rig, queue, 3, {**RETRIES, "x-job-deadline": "1s"} if queue == "overdue" else None, eta=eta)
+        channel = filled(rig, queue, 3, {**RETRIES, "x-job-deadline": "1s"} if queue == "overdue" else None,
+                         delayed if queue == "dramatiq" else b"m", eta=eta)
         channel.basic_qos(prefetch_count=2)
         channel.basic_consume(queue, print)
 
@@ -153,7 +155,7 @@ def test_a_worker_that_hangs_is_stuck_and_one_that_holds_scheduled_tasks_is_not(
         return {item["queue"] for item in rig.api("GET", "attention")["items"] if item["kind"] == "stuck"} & set(etas)
 
     until(lambda: shown(rig, "overdue")["retry_stats"]["overdue"], "the deadline")
-    until(lambda: stuck() == {"hangs", "overdue"}, lambda: str(stuck()))
+    until(lambda: stuck() == {"hangs.DQ", "overdue"}, lambda: str(stuck()))
     assert all(one["holder"] for one in unacked(rig, "celery")["items"])
     channel.close()
-    until(lambda: stuck() == {"hangs"}, lambda: str(stuck()))
+    until(lambda: stuck() == {"hangs.DQ"}, lambda: str(stuck()))

@@ -4,7 +4,6 @@ framework_matrix.py runs the printed lines, except those for MassTransit.
 """
 import json
 import re
-import shlex
 import textwrap
 from pathlib import Path
 from typing import Callable
@@ -22,21 +21,6 @@ from row_nestjs import Golevelup, Nestjs
 from row_symfony import Symfony
 
 pytestmark = pytest.mark.clients
-
-# The work queue of each framework, and its other queues.
-QUEUES = {
-    "celery": ("celery", "celery@web1.celery.pidbox", "celeryev.0b0e7a52"),
-    "dramatiq": ("default", "default.DQ", "default.XQ"),
-    "symfony": ("messages", "delay_messages__1000_delay"),
-    "laravel": ("default", "default.delay.5000", "default.failed"),
-    "spring": ("orders", "orders.dlq", "spring.gen-MRBv9sqISkuCiPfOYfpo4g"),
-    "masstransit": ("submit-order", "submit-order_error", "submit-order_skipped", "web1_shop_bus_yryyyy"),
-}
-DECLARATIONS: dict[str, object] = {
-    "default.delay.5000": {"durable": True, "arguments": {
-        "x-message-ttl": 5000, "x-dead-letter-exchange": "", "x-dead-letter-routing-key": "default"}},
-    "web1_shop_bus_yryyyy": {"durable": False, "arguments": {"x-expires": 60_000}},
-}
 
 
 def test_the_manual_has_the_lines_and_keys_of_protect(broker: Broker) -> None:
@@ -67,15 +51,6 @@ def test_the_workers_have_the_lines_of_the_manual() -> None:
     for name, source in sources.items():
         for line in example(name).splitlines():
             check(line in (WORKERS / source).read_text(), f"{source} lacks {line!r}")
-
-
-@pytest.mark.parametrize("name", QUEUES)
-def test_the_command_reports_only_the_work_queue(name: str, broker: Broker) -> None:
-    broker.start()
-    for queue in QUEUES[name]:
-        broker.api(f"queues/%2F/{queue}", DECLARATIONS.get(queue, {"durable": True}), "PUT")
-    printed = ctl(broker, *shlex.split(example("protect").replace("celery", name))[1:])
-    assert printed["protected"] + printed["partly_protected"] == [QUEUES[name][0]]
 
 
 def test_a_long_schedule_can_be_stepped_through(broker: Broker) -> None:

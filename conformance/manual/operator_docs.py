@@ -41,7 +41,7 @@ OTHER_NAMES = {
     # These five are RabbitMQ's.
     "consumer_timeout", "quorum_queue", "delete_multiple", "consumer_cancel_notify", "rabbitmq_policy",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
-    "no_key", "standing_by", "failures_seen", "changes_truncated", "completed_by_protect",
+    "no_key", "failures_seen", "changes_truncated", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
     "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "error_queue",

@@ -135,16 +135,16 @@ def test_j1_a_window_needs_first_and_deduplication_excludes_ids(api: Api) -> Non
     assert api.in_effect("q") == {}
 
 
-def test_j1_a_broad_rule_gives_ids_only_to_work_queues(api: Api) -> None:
-    rig, others = Rig(api.broker), ["orders_error", "orders.dlq", "celery_delayed_3", "a.reply.b"]
-    for name in "orders", *others:
+def test_j9_a_broad_rule_gives_ids_whatever_a_lasting_queue_is_called(api: Api) -> None:
+    rig, names = Rig(api.broker), ["orders", "orders_error", "orders.dlq", "celery_delayed_3", "a.reply.b"]
+    for name in names:
         api.declare(name)
+    rig.api("PUT", "queues/%2F/brief", {"auto_delete": True})
     said = rig.run("retry_rule_set", "all", ".*", "--job-id-by", "message-id", "--job-keep", "first")
-    contains("".join(said), "orders_error", "spells out", "named like a wait queue")
-    assert api.in_effect("orders") and not any(map(api.in_effect, others))
-    api.put("orders.dlq/flow", job_id_by="message-id")
-    api.rule("one", "^orders_error$", priority=1, job_id_by="message-id")
-    assert api.in_effect("orders.dlq") and api.in_effect("orders_error")
+    contains("".join(said), "brief", "spells out", "auto-delete")
+    assert all(map(api.in_effect, names)) and not api.in_effect("brief")
+    api.rule("one", "^brief$", priority=1, job_id_by="message-id")
+    assert api.in_effect("brief")
 
 
 def test_j3_the_settings_of_each_source_outlast_a_crash_and_an_export(api: Api) -> None:

@@ -46,6 +46,12 @@ class Site(Rig):
         channel.basic_qos(prefetch_count=10)
         return channel, channel.consume(queue, inactivity_timeout=60)
 
+    def kill(self, origin, queue):
+        """Makes a dead letter of `origin` in `queue`."""
+        self.declare(origin, letters_to(queue))
+        self.send(origin, b"letter")
+        self.channel.basic_reject(self.get(origin)[0].delivery_tag, requeue=False)
+
     def wait_for(self, queue, **figures):
         until(lambda: figures.items() <= self.api("GET", f"queues/%2F/{queue}").items(), f"{queue} has {figures}")
 
@@ -78,8 +84,22 @@ def test_f4_every_durable_queue_with_a_failing_worker_is_protected(site):
             channel.basic_nack(next(deliveries)[0].delivery_tag, requeue=requeue)
             site.wait_for(name, messages_delayed=count)
     answer = site.protect()
-    assert answer["standing_by"] == [] and answer["unprotected"] == [] and answer["failures_seen"]
-    contains(" ".join(answer["warnings"]), "payment.failed: It is named like a dead-letter queue", "whole name")
+    assert answer["unprotected"] == [] and answer["failures_seen"]
+
+
+@pytest.mark.parametrize("durable", [True, False])
+@pytest.mark.parametrize("name", ["shop.reply.send", "shop.payment.failed", "shop.DQ"])
+def test_f4_the_name_of_a_queue_spares_no_failure(site, name, durable):
+    site.protect("--deadline", "1h", "--job-id-by", "message-id")
+    site.channel.queue_declare(name, durable=durable)
+    assert site.effective(name)["job_deadline"] and site.effective(name)["job_id_by"]
+    site.send(name, correlation_id="trace")
+    site.channel.basic_nack(site.get(name)[0].delivery_tag)
+    site.wait_for(name, messages_delayed=1)
+    site.send(name, correlation_id="trace")
+    channel, deliveries = site.work(name)
+    channel.basic_nack(next(deliveries)[0].delivery_tag)
+    site.wait_for(name, messages_delayed=2)
 
 
 @pytest.mark.parametrize("name", ["orders.dlq", "morgue"])
@@ -123,34 +143,165 @@ def test_f4_a_polling_worker_is_protected_also_behind_a_wait_queue(site):
     site.wait_for("jobs", messages_delayed=1)
 
 
-def test_f4_wait_queues_keep_their_own_times(site):
-    site.protect("--framework", "celery", "--deadline", "1h")
-    site.declare("seen")
-    site.declare("celery_delayed_0", letters_to("seen", **{"x-message-ttl": 1}))
-    site.send("celery_delayed_0", headers={"eta": int(time.time() + 86400) * 1000})
-    site.wait_for("seen", messages_planned=1)
-    site.declare("default.DQ")
-    assert site.effective("default.DQ")["job_deadline"] is None
-    for _ in range(3):
-        site.send("default.DQ")
-    for _ in range(3):  # Dramatiq holds its delayed jobs, and loses them with each restart.
-        channel, deliveries = site.work("default.DQ")
-        assert not any((next(deliveries)[1].headers or {}).get("x-delivery-count") for _ in range(3))
+def test_f4_each_message_is_judged_by_itself(site):
+    site.protect()
+    site.declare("mixed")
+    site.declare("idle", letters_to("mixed", **{"x-message-ttl": 1}))
+    site.declare("busy", letters_to("mixed"))
+    site.send("mixed")
+    site.kill("orders", "mixed")
+    site.send("mixed", b"fault", headers={"NServiceBus.FailedQ": "orders"})
+    site.send("mixed", b"own fault", headers={"NServiceBus.FailedQ": "mixed"})
+    site.send("idle", b"has waited")
+    site.send("busy")
+    site.channel.basic_ack(site.get("busy")[0].delivery_tag)
+    site.wait_for("busy", messages=0)
+    site.send("busy", b"too old", expiration="1")
+    site.wait_for("mixed", messages_ready=6)
+    site.channel.basic_nack([site.get("mixed") for _ in range(6)][-1][0].delivery_tag, multiple=True)
+    site.wait_for("mixed", messages_ready=3, messages_delayed=3)
+    assert {site.get("mixed")[2] for _ in range(3)} == {b"letter", b"fault", b"too old"}
+
+
+def test_f4_a_loop_of_looks_ends(site):
+    site.protect()
+    site.declare("morgue")
+    site.kill("orders", "morgue")
+    looks = [site.get("morgue")[0]]
+
+    def look():
+        site.channel.basic_nack(looks[-1].delivery_tag)
+        looks.append(site.channel.basic_get("morgue")[0])
+        return looks[-1] is None
+    until(look, "the message waits", pause_s=0)
+    assert len(looks) > 11
+    site.wait_for("morgue", messages_delayed=1)
+
+
+def test_f4_a_dead_letter_that_kills_its_worker_reaches_the_limit(site):
+    site.protect("--limit", "1", "--off", "suspects")
+    site.declare("morgue")
+    site.kill("orders", "morgue")
+    for crashes in [False] * 20 + [True] * 12:
+        channel, deliveries = site.work("morgue")
+        next(deliveries)
+        if not crashes:
+            channel.close()
+            continue
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):
             channel.queue_declare("missing", passive=True)
+    site.wait_for("failed-messages", messages_ready=1)
 
 
-def test_f4_the_reply_of_another_client_comes_back_at_once(site):
+def test_f4_wait_queues_keep_their_own_times(site):
+    site.protect("--framework", "celery")
+    site.declare("seen")
+    site.declare("pause", letters_to("seen", **{"x-message-ttl": 1}))
+    site.declare("work", letters_to("seen", **{"x-message-ttl": 86400000}))
+    eta = {"eta": int(time.time() + 3600) * 1000}
+    for queue in "pause", "work":
+        site.send(queue, headers=eta)
+    site.wait_for("seen", messages_planned=1)
+    site.wait_for("work", messages_planned=1)
+
+
+@pytest.mark.parametrize("keep", ["first", "last"])
+def test_j9_an_id_may_come_twice_only_to_a_wait_queue(site, keep):
+    site.protect("--job-id-by", "message-id", "--job-keep", keep)
+    ttl = {"x-message-ttl": 3600000}
+    site.declare("morgue")
+    site.declare("work", letters_to("morgue", **ttl))
+    site.declare("pause", letters_to("work", **ttl))
+    for _ in range(2):
+        site.send("work", message_id="a")
+    site.wait_for("work", messages=1)
+    next(site.work("work")[1])
+    site.wait_for("work", consumers=1)
+    for _ in range(2):
+        site.send("pause", message_id="a")
+    site.wait_for("pause", messages=2)
+
+
+def test_f4_a_worker_may_hold_the_delayed_messages_of_dramatiq(site):
+    site.protect("--deadline", "1s", "--limit", "1", "--off", "suspects")
+    site.declare("held")
+    site.send("held", b'{"queue_name":"default.DQ","actor_name":"add","options":{"eta":4070908800000}}')
+    for _ in range(15):  # It loses them with each restart.
+        channel, deliveries = site.work("held")
+        assert not (next(deliveries)[1].headers or {}).get("x-delivery-count")
+        with pytest.raises(pika.exceptions.ChannelClosedByBroker):
+            channel.queue_declare("missing", passive=True)
+    site.send("held", b'{"queue_name":"default","actor_name":"add","kwargs":{"eta":1},"options":{}}')
+    for _ in range(2):
+        site.get("held")
+    site.wait_for("held", messages_delayed=1)
+    assert site.api("GET", "queues/%2F/held")["retry_stats"]["overdue"] == 1
+
+
+@pytest.mark.parametrize("auto_delete", [False, True])
+def test_f4_the_reply_of_another_client_comes_back_at_once(site, auto_delete):
     site.protect()
-    site.declare("shop.reply")
-    site.send("shop.reply", correlation_id="7")
-    channel, deliveries = site.work("shop.reply")
+    site.channel.queue_declare("inbox", durable=True, auto_delete=auto_delete)
+    site.send("inbox", correlation_id="7")
+    channel, deliveries = site.work("inbox")
+    if not auto_delete:
+        channel.basic_publish("", "rpc", b"", pika.BasicProperties(reply_to="inbox", correlation_id="8"))
     for _ in range(5):
         channel.basic_nack(next(deliveries)[0].delivery_tag)
     assert next(deliveries)[1].correlation_id == "7"
-    answer = site.protect()
-    assert answer["partly_protected"] == ["shop.reply"]
-    contains(str(answer["warnings"]), "comes back at once", "by its whole name")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_f4_a_request_is_not_run_again_after_its_caller_has_gone(site, restarts):
+    site.protect("--off", "breaker")
+    site.declare("rpc")
+    gone, waits = site.new_channel(), site.new_channel()
+    for body, caller in (b"gone", gone), (b"waits", waits):
+        caller.basic_consume("amq.rabbitmq.reply-to", print, auto_ack=True)
+        queues = [caller.queue_declare(name, exclusive=True).method.queue for name in ("", body.decode())]
+        for reply_to in "amq.rabbitmq.reply-to", *queues:
+            caller.basic_publish("", "rpc", body, pika.BasicProperties(reply_to=reply_to))
+    site.send("rpc", b"job", reply_to="never declared")
+    gone.connection.close()
+    until(lambda: site.broker.request("GET", "/api/queues/%2F/gone").status == 404, "the queue is gone")
+    site.channel.basic_nack([site.get("rpc") for _ in range(7)][-1][0].delivery_tag, multiple=True)
+    site.wait_for("rpc", messages_delayed=7)
+    if restarts:  # That ends all callers, but the broker forgets which queues were exclusive.
+        assert site.broker.stop() == 0
+        site.broker.start()
+    with Site(site.broker) as later:
+        later.run("--yes", "retry_messages", "--queue", "rpc")
+        runs = [b"gone", b"job", b"waits"] if restarts else [b"job", b"waits", b"waits", b"waits"]
+        _, deliveries = later.work("rpc")
+        assert sorted(next(deliveries)[2] for _ in runs) == runs
+        later.wait_for("failed-messages", messages_ready=7 - len(runs))
+        assert later.get("failed-messages")[1].headers["x-last-error"] == "The caller of this request has gone"
+
+
+def test_r44_protect_in_an_outage_counts_from_0(site):
+    site.declare("q")
+    site.send("q")
+    channel, deliveries = site.work("q")
+    for _ in range(30):
+        channel.basic_nack(next(deliveries)[0].delivery_tag)
+    held = next(deliveries)[0]
+    site.protect("--limit", "1")
+    channel.basic_nack(held.delivery_tag)
+    site.wait_for("q", messages_delayed=1)
+
+
+@pytest.mark.parametrize("before", [[], ["--deadline", "1h"]])
+def test_j21_a_new_or_shorter_deadline_frees_what_is_out(site, before):
+    site.declare("q")
+    if before:
+        site.protect(*before)
+    for _ in range(3):
+        site.send("q")
+    site.get("q")
+    next(site.work("q")[1])
+    site.wait_for("q", messages_unacknowledged=3)
+    site.protect("--deadline", "1s")
+    until(lambda: site.api("GET", "queues/%2F/q")["retry_stats"]["overdue"] >= 3, "all are overdue")
 
 
 @pytest.mark.parametrize("keyed", [True, False])

@@ -226,20 +226,21 @@ def rule44_an_override_turns_retries_on_and_off(w: World) -> None:
     same(w.retry("q")["enabled"], False)
 
 
-def rule44_counters_continue_and_a_crash_does_not_lower_them(w: World) -> None:
+def rule44_only_the_returns_under_a_limit_count_and_outlast_a_crash(w: World) -> None:
     w.declare("q")
     w.publish("q")
     same([w.reject("q") for _ in range(3)], [None] * 3)
     w.rule("r", "q", min=1)
-    same(w.take("q")[1], {"x-delivery-count": 3})
+    same([w.reject("q") for _ in range(2)], [None, 1])
+    same(w.take("q")[1], {"x-delivery-count": 2})
     w.crash()
-    same(w.reject("q"), 3)
+    same(w.reject("q"), 2)
     w.delete_rule("r")
     same([w.reject("q") for _ in range(2)], [None] * 2)
     w.override("q", min=1)
-    same(w.take("q")[1], {"x-delivery-count": 6})
+    same(w.take("q")[1], {"x-delivery-count": 3})
     w.crash()
-    same(w.take("q")[1], {"x-delivery-count": 6})
+    same(w.take("q")[1], {"x-delivery-count": 3})
 
 
 def rule44_an_earlier_count_of_a_client_is_not_shown(w: World) -> None:
@@ -344,7 +345,7 @@ def w(broker: Broker) -> Iterator[World]:
     rule43_rules_and_overrides_survive_a_crash_and_travel_in_definitions,
     rule44_queues_without_a_limit_and_their_own_targets_are_named,
     rule44_the_answer_and_the_dry_run_name_the_queues, rule44_an_override_turns_retries_on_and_off,
-    rule44_counters_continue_and_a_crash_does_not_lower_them, rule44_an_earlier_count_of_a_client_is_not_shown,
+    rule44_only_the_returns_under_a_limit_count_and_outlast_a_crash, rule44_an_earlier_count_of_a_client_is_not_shown,
     rule45_waiting_messages_outlast_their_rule, rule45_an_accepted_delay_holds_when_retries_end_before_the_commit,
     a_rule_reaches_all_of_many_queues_while_others_are_deleted,
 ])

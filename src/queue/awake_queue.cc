@@ -214,7 +214,11 @@ void AwakeQueue::apply(QueueSettings settings) {
   const bool counted_before = queue_.counts_deliveries();
   const bool refused_before = refuses_when_full(queue_.settings());
   const bool had_groups = queue_.has_groups();
+  const uint32_t deadline_before_ms = queue_.figures().job_deadline_ms;
   const bool moves_expiries = backlog_.apply(std::move(settings));
+  if (queue_.figures().job_deadline_ms != deadline_before_ms && settlement_.unacked() > 0 &&
+      queue_.letter_sink())
+    queue_.letter_sink()->review_deadlines();
   make_flow();
   if (flow_) {
     queue_.refresh_time();

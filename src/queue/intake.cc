@@ -234,7 +234,7 @@ Intake::Room Intake::check_room(const PublishRequest& request) {
 /// is valid until the next call.
 ByteSpan Intake::header_to_store(const PublishRequest& request) {
   if (!request.has_delivery_count || !queue_.counts_deliveries() ||
-      looks::keeps_count(queue_, request))
+      (queue_.settings().allows_looks && is_dead_letter(queue_, request.header, request.hops)))
     return request.header;
   const auto view = PropertiesView::parse(request.header);
   if (!view) return request.header;

@@ -94,6 +94,7 @@ class Channel {
  private:
   friend class ConnectionImpl;
   friend class ChannelEnding;
+  friend class Deadlines;
   friend class IdTraffic;
   friend class Rejections;
   friend class RightsSweep;
@@ -234,13 +235,12 @@ class Channel {
       shared_prefetch_->remove(run.count());
   }
   void hold(const UnackedRun& one);
-  void watch_deadlines(const QueueRef& queue, ConsumerId consumer, uint64_t first_tag,
-                       uint64_t count) {
-    const uint32_t ms = queue.handle->figures().job_deadline_ms.load(std::memory_order_relaxed);
+  void watch_deadlines(const UnackedRun& run) {
+    const auto ms = run.queue->handle->figures().job_deadline_ms.load(std::memory_order_relaxed);
     if (ms == 0) [[likely]]
       return;
     if (!deadlines_) deadlines_ = std::make_unique<Deadlines>(connection_, *this, unacked_);
-    deadlines_->watch(consumer, first_tag, count, ms);
+    deadlines_->watch(run, ms);
   }
   void watch_rejections(const QueueRef& queue) {
     if (!rejections_ && Rejections::needed_for(queue.handle->figures(), connection_)) [[unlikely]]

@@ -238,6 +238,12 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void settle_when_sent(QueueRef& queue, const SettleRun& one);
   bool send_reply(ByteSpan route, ByteSpan header, Body body);
   bool reply_name_known(std::string_view name);
+  void note_reply_to(std::string_view name) {
+    if (reply_to_ != name) reply_to_ = name;
+  }
+  bool awaits_replies_in(const QueueIdentity& queue) const {
+    return queue.auto_delete || queue.name == reply_to_;
+  }
   /// A delivery from a queue with a consumer timeout went out.
   void watch_timeouts(const Channel& channel, const UnackedRun& run);
   /// Returns true if so much is unsent that the consumers have to pause.
@@ -267,6 +273,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   void resume_if_read();
 
  private:
+  friend class Deadlines;
   /// What is unsent behind the last delivery are answers and returned messages: of a peer that does
   /// not read them, no more is asked for. Deliveries do not count: a client may well send something
   /// large while something large is on its way to it, and read only then.
@@ -429,6 +436,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   QueueSpread spread_;                                // likewise
   size_t publish_width_ = 1;
   PublishShare share_;
+  std::string reply_to_;  // of its latest request
   bool outbound_full_ = false;
   bool unread_ = false;           // so many answers are unsent that no more input is taken
   uint64_t delivered_up_to_ = 0;  // of what was appended to outbound()

@@ -92,10 +92,6 @@ void post_to_connection(ConnectionHome& home, ConnectionId id, F visit) {
   home.shard().post([&home, id, visit = std::move(visit)] { reach_connection(home, id, visit); });
 }
 
-void read_alarms_of(ConnectionImpl* connection) {
-  if (connection) connection->read_alarms();
-}
-
 }  // namespace
 
 struct ConnectionList::State {
@@ -114,6 +110,7 @@ struct ConnectionList::State {
   std::vector<Task> after_closes;
 
   void end_close();
+  void visit_all(std::unique_lock<std::mutex> lock, void (*visit)(ConnectionImpl&));
 };
 
 const char* connection_state_name(ConnectionState state) {
@@ -384,19 +381,28 @@ void ConnectionList::set_blocked(bool blocked, const std::string& reason) {
     for (const auto& [id, entry] : state_->entries) post_to_connection(*entry.home, id, tell);
     return;
   }
+  for (const auto& [id, entry] : state_->entries) entry.figures->alarms_changed = true;
+  // Each connection reads the alarms when its turn comes, so these visits need no order.
+  state_->visit_all(std::move(lock), [](ConnectionImpl& one) { one.read_alarms(); });
+}
+
+void ConnectionList::review_deadlines() {
+  state_->visit_all(std::unique_lock(state_->mutex), Deadlines::review);
+}
+
+void ConnectionList::State::visit_all(std::unique_lock<std::mutex> lock,
+                                      void (*visit)(ConnectionImpl&)) {
   std::map<ConnectionHome*, std::vector<ConnectionId>> crowds;
-  for (const auto& [id, entry] : state_->entries) {
-    entry.figures->alarms_changed = true;
-    crowds[entry.home].push_back(id);
-  }
+  for (const auto& [id, entry] : entries) crowds[entry.home].push_back(id);
   lock.unlock();
-  // Each connection reads the alarms when its turn comes, so these tasks need no order.
   for (auto& crowd : crowds) {
     ConnectionHome* home = crowd.first;
-    home->shard().post([home, ids = std::move(crowd.second)]() mutable {
-      constexpr int64_t kAlarmSteps = 12;
-      repeat_in_slices(home->shard(), kAlarmSteps, [home, left = std::move(ids)]() mutable {
-        reach_connection(*home, left.back(), read_alarms_of);
+    home->shard().post([home, visit, ids = std::move(crowd.second)]() mutable {
+      constexpr int64_t kVisitSteps = 12;
+      repeat_in_slices(home->shard(), kVisitSteps, [home, visit, left = std::move(ids)]() mutable {
+        reach_connection(*home, left.back(), [visit](ConnectionImpl* connection) {
+          if (connection) visit(*connection);
+        });
         left.pop_back();
         return !left.empty();
       });

@@ -213,7 +213,7 @@ void add_except_option(CLI::App& command, std::vector<std::string>& names) {
 void add_protect_command(const Commands<RuleOptions>& commands) {
   RuleOptions& o = *commands.options;
   CLI::App& command = *commands.add("protect",
-                                    "Protects work queues against failures, outages and crashes "
+                                    "Protects queues against failures, outages and crashes "
                                     "with one retry rule; a second call changes only what it names",
                                     protect_queues);
   add_required(command, "pattern", o.pattern, "Regular expression that queue names must match")
@@ -231,8 +231,8 @@ void add_protect_command(const Commands<RuleOptions>& commands) {
   add("--name", "name", "Name of the rule; by default it follows from the pattern");
   add("--priority", "priority", "By default above broader rules and below all others");
   add("--apply-to", "apply-to",
-      "work_queues (the default, which includes all durable ones), queues, classic_queues or "
-      "quorum_queues");
+      "queues (the default), classic_queues, quorum_queues, or work_queues, which leaves out "
+      "transient and auto-delete queues by their names");
   add_except_option(command, o.except);
   o.dead_letters.add_to(command);
   add_setting_options(command, tarry::kRetryRows, o.settings);

@@ -22,6 +22,12 @@ inline constexpr uint16_t content_type = 1 << 15, content_encoding = 1 << 14, he
                           cluster_id = 1 << 2;
 }  // namespace property_flag
 
+/// Reads one of those bits of a content header's payload.
+inline bool has_property(ByteSpan header, uint16_t flag) {
+  constexpr size_t kFlagsOffset = 12;
+  return header.size() >= kFlagsOffset + 2 && (load_be<uint16_t>(&header[kFlagsOffset]) & flag);
+}
+
 /// The header in which a dead letter carries its latest attempts (retry-spec 47).
 inline constexpr std::string_view kAttemptsHeader = "x-tarry-attempts";
 

@@ -11,6 +11,11 @@
 
 namespace tarry {
 
+/// Some of the reasons for which a rule leaves a queue out.
+inline constexpr const char* kRulesOwnTarget = "the rule's dead-letter queue";
+inline constexpr const char* kExceptedQueue = "in the rule's list except";
+inline constexpr const char* kStreamQueue = "a stream";
+
 struct RetryRuleInfo;
 
 /// A new protection begins with these settings.

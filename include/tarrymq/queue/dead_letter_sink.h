@@ -85,6 +85,17 @@ class DeadLetterSink {
                                                  const PropertiesView& /*properties*/) {
     return {};
   }
+  /// Returns true if the queue has a consumer, or has had an acknowledgement since the start.
+  virtual bool has_workers(const std::string& /*vhost*/, std::string_view /*queue*/) {
+    return false;
+  }
+  /// Returns true if `reply_to` names a direct reply-to address, an exclusive queue or a
+  /// server-named one that is gone.
+  virtual bool has_caller_gone(const std::string& /*vhost*/, std::string_view /*reply_to*/) {
+    return false;
+  }
+  /// A queue whose deliveries are out has got another deadline.
+  virtual void review_deadlines() {}
   /// A quorum queue asks before it opens a lane for a priority, which older versions do not read.
   virtual bool admit_priority_lane() { return true; }
   /// Returns null if queues have no trash.

@@ -9,6 +9,7 @@
 
 #include "tarrymq/amqp/delivered_header.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/queue/queue_requests.h"
 #include "tarrymq/runtime/ids.h"
 #include "tarrymq/storage/record.h"
 
@@ -27,7 +28,13 @@ struct Delivery {
       last_error;  // put x-last-error into the headers (retry-spec 35); "": no. Lives for the call
   uint32_t spared = 0;         // So many of the earlier returns were no failures (retry-spec 55).
   bool show_acquired = false;  // `counter` goes into x-acquired-count.
+  MessageRole role = MessageRole::job;
 
+  /// What has the properties of a reply is a job to a client that awaits none from this queue.
+  SettleRun to_settle(ConsumerId consumer, bool awaits_replies = false) const {
+    const MessageRole seen = role != MessageRole::reply || awaits_replies ? role : MessageRole::job;
+    return {{position, 1}, lane, counter, consumer, record.body.size(), seen};
+  }
   /// Returns the content header for a client, which is `stored` or lies in `buffer`.
   ByteSpan header_to_send(std::string& buffer, ByteSpan stored) const {
     const ByteSpan header = delivered_header(

@@ -211,7 +211,6 @@ class QueueFigures {
   std::atomic<uint64_t> consumer_timeout_ms{0};  // The effective setting; 0 means none.
   std::atomic<uint32_t> job_deadline_ms{0};      // Likewise.
   std::atomic<bool> isolates_suspects{false}, retries_rejected{false};
-  std::atomic<bool> shows_dead_letters{false};   // Its latest delivery was one, or may have been.
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
   std::atomic<bool> retry_enabled{false};
   std::atomic<bool> has_job_ids{false};

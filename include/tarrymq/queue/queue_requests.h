@@ -125,7 +125,16 @@ enum class Outcome : uint8_t {
   put_back,       // The HTTP API has peeked at the message (retry-spec 42).
 };
 
-/// Consecutive deliveries that are settled together. They share a lane, a counter and a consumer.
+/// What a delivered message is to a queue that allows looks (flow-spec 4).
+enum class MessageRole : uint8_t {
+  job,
+  letter,   // It has failed in another queue.
+  reply,    // It may be meant for another client.
+  held,     // Its worker holds it until it is due.
+  looping,  // It is one of those three, but has come back too often in a row.
+};
+
+/// Consecutive deliveries that are settled together. They differ only in their records.
 ///
 /// Every delivery and every get is settled exactly once, even if the client does not acknowledge.
 /// In that case the outcome is `auto_ack` once the socket has taken the last byte
@@ -136,12 +145,13 @@ struct SettleRun {
   uint32_t counter = 0;     // The value that the deliveries carried.
   ConsumerId consumer;      // 0 for basic.get.
   uint64_t body_bytes = 0;  // The sum, which is an estimate if the run was split.
+  MessageRole role = MessageRole::job;
 
   /// Extends the run if `next` continues it. A run that is split shares its bytes evenly, so where
   /// `exact_bytes` matter, only bodies of one size are joined.
   bool join(const SettleRun& next, bool exact_bytes) {
     if (lane != next.lane || counter != next.counter || consumer != next.consumer ||
-        run.first.segment != next.run.first.segment ||
+        role != next.role || run.first.segment != next.run.first.segment ||
         run.first.ordinal + run.count != next.run.first.ordinal ||
         (exact_bytes && body_bytes * next.run.count != next.body_bytes * run.count))
       return false;

@@ -16,9 +16,6 @@ struct FlowSettings;
 /// A fed queue has `hold_feed`, which is reject_publish but lets due retries and moves in.
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx, hold_feed };
 
-/// Which messages clients may hand back without that being a failure (flow-spec 4).
-enum class Looks : uint8_t { at_nothing, at_dead_letters, at_replies, at_everything };
-
 /// The properties of a queue that are fixed when it is declared.
 struct QueueIdentity {
   std::string vhost;
@@ -63,7 +60,9 @@ struct QueueSettings {
   bool takes_dead_letters = false;    // A rule or an override names it as its dead-letter queue.
   /// These limits of a queue that keeps jobs come from a policy.
   bool ttl_from_policy = false, length_from_policy = false, expires_from_policy = false;
-  Looks looks = Looks::at_nothing;
+  bool is_protected = false;         // A rule of `protect` covers it.
+  bool allows_looks = false;         // Some returns are no failures (flow-spec 4).
+  bool ids_from_broad_rule = false;  // Its ids do not apply while it serves as a wait queue.
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   bool limits_only_failures = false;       // The delivery limit is the default one (retry-spec 55).
   bool limits_waiting = false;             // The length limits count waiting messages too.

@@ -138,6 +138,10 @@ class ConnectionList {
   /// Closes the newest connection that an alarm has stopped, so that a client can take its place.
   /// It is asynchronous, and repeating it meanwhile closes no other. False if there is none.
   bool close_a_stopped_publisher();
+  /// Makes every connection apply its queues' deadlines to the deliveries that are out.
+  void review_deadlines();
+  /// Returns true for an address of direct reply-to at which nobody listens any more.
+  bool is_former_reply_address(std::string_view name) const;
 
   /// How many commits are giving their publishes to the queues. A stop waits for them.
   std::atomic<uint32_t> commits{0};

@@ -82,8 +82,7 @@ class Getting : public std::enable_shared_from_this<Getting> {
     const Delivery& delivery = *reply.got;
     const Body& body = delivery.record.body;
     GotMessage& message = messages_.emplace_back(got_message(delivery, reply.message_count));
-    runs_.push_back(
-        {{delivery.position, 1}, delivery.lane, delivery.counter, ConsumerId{}, body.size()});
+    runs_.push_back(delivery.to_settle({}));
     const size_t shown = std::min<uint64_t>(body.size(), order_.truncate);
     message.omitted_bytes = body.size() - shown;
     bytes_ += kMessageOverheadBytes + message.header.size() + shown;

@@ -32,10 +32,7 @@ class ProtectionDraft {
     if (const auto present = vhost_.retry_rules.find(rule_.name))
       out_.before = rule_ = present->info;
     rule_.pattern = request_.pattern;
-    if (!is_complete(rule_)) {
-      values_ = protect_defaults();
-      if (rule_.apply_to == "queues") rule_.apply_to = kWorkQueues;
-    }
+    if (!is_complete(rule_)) values_ = protect_defaults();
     rule_.apply_to = request_.apply_to.value_or(rule_.apply_to);
     lay_values_over(values_, values_of(rule_));
     rule_.protects = true;
@@ -71,7 +68,7 @@ class ProtectionDraft {
     return name;
   }
 
-  /// Visits the matching work queues. The words of all patterns stand for those to come.
+  /// Visits the queues that it covers. The words of all patterns stand for those to come.
   void each_sample(const std::function<void(const RuledQueue&)>& visit) {
     const RetryRule own{rule_, pattern_, {}};
     const auto offer = [&](const RuledQueue& queue) {
@@ -80,7 +77,7 @@ class ProtectionDraft {
     const auto offer_words = [&](const RetryRule& rule) {
       for (const std::string& word : rule.words) {
         for (const std::string& name : {word, word + "~"}) {
-          if (!vhost_.find_queue(name)) offer({name, QueueType::classic, true});
+          if (!vhost_.find_queue(name)) offer({name, QueueType::classic});
         }
       }
     };
@@ -96,7 +93,7 @@ class ProtectionDraft {
   void rank() {
     std::set<SharedRetryRule> rivals;
     each_sample([&](const RuledQueue& queue) {
-      const ChosenRules chosen = choose_retry_rules(vhost_, {queue.name, queue.type, true});
+      const ChosenRules chosen = choose_retry_rules(vhost_, {queue.name, queue.type});
       rivals.insert({chosen.retries, chosen.flow, chosen.letters});
     });
     rivals.erase(nullptr);
@@ -104,7 +101,7 @@ class ProtectionDraft {
     int64_t ceiling = int64_t{INT32_MAX} + 1;
     each_sample([&](const RuledQueue& queue) {
       std::erase_if(broader, [&](const SharedRetryRule& other) {
-        if (other->covers({queue.name, queue.type, true}) || other->spares(queue.name) ||
+        if (other->covers({queue.name, queue.type}) || other->spares(queue.name) ||
             other->excepts(queue.name))
           return false;
         ceiling = std::min(ceiling, other->info.priority);

@@ -32,10 +32,8 @@ class ProtectionTrial {
         trial_(inputs_after(vhost, entry, change)) {}
 
   void run(const Registry& registry) {
-    if (!rule_->admits(queue_)) return leave_out();
-    const bool seems_idle = role_.kind != QueueRole::work && !rule_->spells_out(name_) &&
-                            entry_.handle->figures()[Figure::consumers] == 0;
-    if (seems_idle && chosen_.protection == rule_) return out_.standing_by.add(name_);
+    const std::string reason(rule_->why_left_out(ruled_queue(entry_.identity(), entry_)));
+    if (!reason.empty()) return out_.left_out[reason].add(name_);
     const RetryInfo info = retry_info(registry, vhost_, entry_, trial_);
     const Resolved resolved = registry.resolve(entry_.identity(), trial_);
     const std::string obstacle(info.changes.disables()
@@ -44,7 +42,7 @@ class ProtectionTrial {
     if (!obstacle.empty()) {
       limit("The rule gives it no retries, because " + obstacle + ".");
     } else {
-      check_role();
+      check_own_loop();
       check_rivals();
       if (chosen_.retries == rule_) check_retries(info, resolved.settings);
       if (chosen_.flow == rule_ || chosen_.protection == rule_) check_flow(resolved);
@@ -61,29 +59,7 @@ class ProtectionTrial {
     out_.warn(name_, sentence);
   }
 
-  void leave_out() {
-    std::string reason(rule_->info.apply_to == kWorkQueues ? role_.reason : "of another type");
-    if (rule_->info.apply_to == kWorkQueues && rule_->info.protects &&
-        role_.kind != QueueRole::exclusive)
-      reason = "transient or auto-delete, and " + reason;
-    if (rule_->excepts(name_)) reason = Protection::kExcepted;
-    if (rule_->spares(name_)) reason = Protection::kOwnTarget;
-    out_.left_out[reason].add(name_);
-  }
-
-  void check_role() {
-    const std::string kind(role_.reason);
-    const Looks looks = looks_of(entry_.identity(), trial_);
-    if (looks == Looks::at_everything)
-      limit("It is " + kind +
-            ", so only the rejections of subscribed consumers count, and no crash. For full "
-            "protection, protect it by its whole name, as in '^name$'.");
-    else if (looks == Looks::at_replies)
-      limit("It is " + kind +
-            ", so a message with a correlation_id and no reply_to is not retried, but comes back "
-            "at once. For full protection, protect it by its whole name, as in '^name$'.");
-    else if (looks == Looks::at_nothing && !kind.empty())
-      out_.warn(name_, "It is " + kind + ", but the rule includes it.");
+  void check_own_loop() {
     if (rule_->info.flow.find("retry_rejected") && keeps_own_retry_loop(vhost_, entry_, trial_))
       out_.warn(name_,
                 "It has a retry loop of its own, which a rejection without requeue still enters. "
@@ -171,8 +147,6 @@ class ProtectionTrial {
   const SharedRetryRule& rule_;
   Protection& out_;
   const std::string& name_ = entry_.identity().name;
-  const RuledQueue queue_ = ruled_queue(entry_.identity(), entry_);
-  const QueueRole role_ = role_of(entry_.identity(), entry_);
   const QueueInputs trial_;
   const ChosenRules& chosen_ = *trial_.rules;
   Protection::Degree degree_ = Protection::Degree::full;
@@ -202,7 +176,7 @@ void survey_protection(const Core& core, const RetryRule& rule, Protection& out)
   reader.each_queue_by_name(*vhost, rule.pattern.prefix(), [&](const QueueEntry& entry) {
     const QueueIdentity& queue = entry.identity();
     if (queue.type == QueueType::holding || !rule.pattern.matches(queue.name)) return;
-    if (queue.type == QueueType::stream) return out.left_out[Protection::kStream].add(queue.name);
+    if (queue.type == QueueType::stream) return out.left_out[kStreamQueue].add(queue.name);
     const bool has_own = has_own_retries(queue, entry);
     ProtectionTrial(*vhost, entry, has_own ? beside_own_delays : change, out).run(core.registry);
   });

@@ -363,6 +363,30 @@ std::vector<std::string> ShardDesk::queues_behind(const std::string& vhost_name,
   return names;
 }
 
+bool ShardDesk::has_workers(const std::string& vhost, std::string_view queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto entry = core_.registry.find_queue(vhost, queue);
+  return entry &&
+         entry->handle->figures()[Figure::consumers] + entry->handle->figures()[Figure::acked] > 0;
+}
+
+bool ShardDesk::has_caller_gone(const std::string& vhost_name, std::string_view reply_to) {
+  if (core_.connections.is_former_reply_address(reply_to)) return true;
+  const std::shared_lock lock(core_.registry.mutex);
+  const auto vhost = core_.registry.find_vhost(vhost_name);
+  return vhost && vhost->has_lost_reply_queue(reply_to);
+}
+
+/// One rule may change thousands of queues, and all connections have to look.
+void ShardDesk::review_deadlines() {
+  constexpr uint32_t kGatherMs = 250;
+  if (std::exchange(reviews_deadlines_, true)) return;
+  run_later(kGatherMs, [this] {
+    reviews_deadlines_ = false;
+    core_.connections.review_deadlines();
+  });
+}
+
 TrashKeeper* ShardDesk::trashes() { return core_.trashes.get(); }
 
 void ShardDesk::store_places(QueueId stream, std::vector<StreamPlace> changed,

@@ -103,6 +103,9 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   std::vector<std::string> queues_behind(const std::string& vhost_name, std::string_view exchange,
                                          std::string_view routing_key,
                                          const PropertiesView& properties) override;
+  bool has_workers(const std::string& vhost, std::string_view queue) override;
+  bool has_caller_gone(const std::string& vhost_name, std::string_view reply_to) override;
+  void review_deadlines() override;
   bool admit_priority_lane() override;
   TrashKeeper* trashes() override;
   void store_places(QueueId stream, std::vector<StreamPlace> changed,
@@ -169,6 +172,7 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
   LastRoute last_route_;
   std::list<Delayed> delayed_;
   RouteResult walked_;
+  bool reviews_deadlines_ = false;  // soon
   LetterFanOut fan_out_{home_};
 };
 

@@ -1,8 +1,8 @@
-#include "broker/policy/frameworks.h"
-
+// All that the choice of settings knows about frameworks: the names of their queues, and what
+// `protect` turns on for each.
 #include <algorithm>
 
-#include "tarrymq/broker/pattern.h"
+#include "broker/policy/work_queues.h"
 #include "tarrymq/broker/protect_options.h"
 #include "tarrymq/runtime/text.h"
 
@@ -36,23 +36,47 @@ constexpr FrameworkRow kFrameworkRows[] = {
     {"symfony", "symfonymessenger messenger", "header:type", true},
 };
 
-}  // namespace
+/// A longer TTL is taken for a limit on the age of jobs, and not for a delay.
+constexpr uint32_t kWaitTtlMsMax = 86'400'000;
 
-QueueRole role_by_name(std::string_view name) {
-  static const std::pair<Pattern, QueueRole> kinds[] = {
-      {*Pattern::compile(R"(^(amq|spring)\.gen-|(^|\.)reply(\.|$))"), kReplyRole},
-      {*Pattern::compile(R"(\.pidbox$|^celeryev(\.|$))"),
-       {QueueRole::control, "named like a control queue"}},
-      {*Pattern::compile(R"(\.DQ$|^celery_delayed_\d+$|^delay_.*_\d+(_delay|_retry)?$)"),
-       kWaitRole},
+std::string_view why_no_work_queue(const QueueIdentity& identity, const QueueSettings& declared,
+                                   const FieldTable& definition) {
+  constexpr std::string_view kReply = "named like a reply queue", kWait = "named like a wait queue";
+  // Work queues have such names too, so these need a second sign.
+  static const Pattern waits =
+      *Pattern::compile(R"((?i)(^|[._-])(wait|delay|delayed|retry)([._\d-]|$))");
+  static const Pattern replies =
+      *Pattern::compile(R"((?i)repl(y|ies)|response|_bus_|^[\da-f]{8}-[\da-f-]{27}$)");
+  static const std::pair<Pattern, std::string_view> names[] = {
+      {*Pattern::compile(R"(^(amq|spring)\.gen-|(^|\.)reply(\.|$))"), kReply},
+      {*Pattern::compile(R"(\.pidbox$|^celeryev(\.|$))"), "named like a control queue"},
+      {*Pattern::compile(R"(\.DQ$|^celery_delayed_\d+$|^delay_.*_\d+(_delay|_retry)?$)"), kWait},
       {*Pattern::compile(
            R"(\.XQ$|DLQ$|_(error|skipped)$|\.failed$|^(error|failed|failed-messages)$|)"
            R"((?i:(^|[._-])(dlq|dead[._-]?letters?)([._-]|$)|[._-]dead$))"),
-       {QueueRole::dead_letter, "named like a dead-letter queue"}}};
-  for (const auto& [pattern, role] : kinds) {
-    if (pattern.matches(name)) return role;
+       "named like a dead-letter queue"}};
+  if (identity.exclusive) return kExclusiveQueue;
+  if ((declared.dead_letter_exchange || definition.find("dead-letter-exchange")) &&
+      waits.matches(identity.name))
+    return kWait;
+  if ((identity.auto_delete || !identity.durable || declared.expires_ms) &&
+      replies.matches(identity.name))
+    return kReply;
+  for (const auto& [pattern, reason] : names) {
+    if (pattern.matches(identity.name)) return reason;
   }
+  if (declared.dead_letter_exchange &&
+      declared.message_ttl_ms.value_or(UINT64_MAX) <= kWaitTtlMsMax)
+    return "declared like a wait queue, with a TTL and a dead-letter exchange";
   return {};
+}
+
+}  // namespace
+
+RuledQueue ruled_queue(const QueueIdentity& identity, const QueueSettings& declared,
+                       const FieldTable& definition) {
+  return {identity.name, identity.type, why_no_work_queue(identity, declared, definition),
+          identity.durable && !identity.auto_delete && !identity.exclusive};
 }
 
 std::vector<std::string_view> framework_names() {

@@ -1,7 +1,6 @@
 #include "broker/policy/protected_queue.h"
 
 #include "broker/policy/dead_letter_way.h"
-#include "broker/policy/work_queues.h"
 #include "broker/vhost/walk.h"
 
 namespace tarry {
@@ -25,24 +24,14 @@ std::vector<QueueId> first_stops(const Vhost& vhost, const QueueEntry& entry,
 
 }  // namespace
 
-Looks looks_of(const QueueIdentity& identity, const QueueInputs& inputs) {
+bool allows_looks(const QueueIdentity& identity, const QueueInputs& inputs) {
   const ChosenRules& rules = *inputs.rules;
-  if (!rules.protection || rules.protection->spells_out(identity.name)) return Looks::at_nothing;
-  // Somebody else has asked for returns to count.
-  if (has_own_retries(identity, inputs) ||
-      (rules.retries && rules.retries != rules.protection && gives_retries(*rules.retries)) ||
-      inputs.declared->delivery_limit || inputs.retry_override->limit ||
-      (rules.definition.find("delivery-limit") && !asks_for_no_limit(inputs)))
-    return Looks::at_nothing;
-  switch (role_of(identity, inputs).kind) {
-    case QueueRole::reply:
-      return Looks::at_replies;
-    case QueueRole::wait:
-    case QueueRole::dead_letter:
-      return Looks::at_everything;
-    default:
-      return Looks::at_dead_letters;
-  }
+  if (!rules.protection || rules.protection->spells_out(identity.name)) return false;
+  // Otherwise somebody else has asked for returns to count.
+  return !has_own_retries(identity, inputs) &&
+         (!rules.retries || rules.retries == rules.protection || !gives_retries(*rules.retries)) &&
+         !inputs.declared->delivery_limit && !inputs.retry_override->limit &&
+         (!rules.definition.find("delivery-limit") || asks_for_no_limit(inputs));
 }
 
 bool keeps_own_retry_loop(const Vhost& vhost, const QueueEntry& entry, const QueueInputs& inputs) {

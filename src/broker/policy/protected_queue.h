@@ -7,7 +7,8 @@
 
 namespace tarry {
 
-Looks looks_of(const QueueIdentity& identity, const QueueInputs& inputs);
+/// Returns true if some returns are looks in this queue (queue/consumers/looks.h).
+bool allows_looks(const QueueIdentity& identity, const QueueInputs& inputs);
 /// Returns true if only that rule asks for `retry_rejected`, and the queue's own dead-letter
 /// exchange leads back to it, at once or through a queue with a TTL.
 bool keeps_own_retry_loop(const Vhost& vhost, const QueueEntry& entry, const QueueInputs& inputs);

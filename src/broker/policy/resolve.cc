@@ -4,7 +4,6 @@
 
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/protected_queue.h"
-#include "broker/policy/work_queues.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/queue/setting_table.h"
@@ -31,7 +30,7 @@ bool is_declared_without_retries(const QueueInputs& inputs) {
 const RetryRule* operator_rule(const QueueIdentity& identity, const QueueInputs& inputs) {
   const SharedPolicy& policy = inputs.rules->operator_policy;
   const RetryRule* rule = policy ? policy->rule.get() : nullptr;
-  return rule && rule->admits({identity.name, identity.type, true}) ? rule : nullptr;
+  return rule && rule->admits({identity.name, identity.type}) ? rule : nullptr;
 }
 
 /// Returns the strongest rule that decides whether the queue has retries, or null.
@@ -58,7 +57,8 @@ class Resolver {
     resolve_flow();
     resolve_dead_letters();
     note_left_out_rule();
-    settings_.looks = looks_of(identity_, inputs_);
+    settings_.is_protected = rules_.protection != nullptr;
+    settings_.allows_looks = allows_looks(identity_, inputs_);
     // A fed queue is nearly always full, so it would drop a message whenever another came back.
     if (inputs_.stream_source()) settings_.overflow = Overflow::hold_feed;
     settings_.limits_waiting = has_quorum_retries() && settings_.overflow != Overflow::hold_feed;
@@ -258,29 +258,18 @@ class Resolver {
     }
   }
 
-  /// Skips what a rule should not give to a queue that seems to be no work queue.
-  void leave_to_work_queues(const RetryRule& rule) {
-    const auto gives = [&](std::string_view name) {
-      const QueueSetting* setting = find(name);
-      return setting && setting->is_of_rule && setting->source == rule.source &&
-             setting->source_name == rule.info.name;
-    };
-    // One id rightly comes several times to a queue for waits, errors or replies.
-    const bool gives_ids = gives("job_id_by");
-    const bool gives_times = rule.info.protects && gives("job_due_by");
-    const bool gives_deadline = rule.info.protects && gives("job_deadline");
-    if (!(gives_ids || gives_times || gives_deadline) || rule.spells_out(identity_.name)) return;
-    const QueueRole role = role_of(identity_, inputs_);
-    const std::string reason =
-        "requires a pattern that spells out the queue's name, because it is " +
-        std::string(role.reason);
-    // The time in a wait queue would be added to the due time.
-    if (gives_times && (role.kind == QueueRole::wait || role.kind == QueueRole::wait_or_work))
-      skip("job_due_by", reason);
-    // Their consumers hold messages on purpose.
-    if (gives_deadline && (role.kind == QueueRole::wait || role.kind == QueueRole::dead_letter))
-      skip("job_deadline", reason);
-    if (gives_ids && role.kind != QueueRole::work) skip("job_id_by", reason);
+  /// One id rightly comes several times to a queue for replies or waits (job-spec 9).
+  void restrict_ids(const RetryRule& rule) {
+    const QueueSetting* ids = find("job_id_by");
+    if (!ids || !ids->is_of_rule || ids->source != rule.source ||
+        ids->source_name != rule.info.name || rule.spells_out(identity_.name))
+      return;
+    if (!identity_.exclusive && !identity_.auto_delete) {
+      settings_.ids_from_broad_rule = true;
+      return;
+    }
+    skip("job_id_by",
+         "requires a pattern that spells out the name of an exclusive or auto-delete queue");
   }
 
   void resolve_flow() {
@@ -294,7 +283,7 @@ class Resolver {
     }
     if (out_.values.size() == first) return;
     for (const RetryRule* one : {rule, protection}) {
-      if (one) leave_to_work_queues(*one);
+      if (one) restrict_ids(*one);
     }
     for (const QueueSetting& one : std::span(out_.values).subspan(first)) {
       if (one.is_in_effect()) out_.flow.set(one.name, one.value);

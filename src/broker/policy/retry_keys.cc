@@ -103,7 +103,6 @@ class RetryKeys {
     for (const std::string& word : off_) {
       if (auto valid = options_.turn_off(word); !valid) return valid;
     }
-    rule_.apply_to = kWorkQueues;
     if (auto valid = options_.apply(protect_defaults(), rule_); !valid) return valid;
     if (rule_.settings.has_first_delay() && !rule_.settings.disables()) return {};
     return std::string("protect: protection needs retries, so it cannot go with turning them off");

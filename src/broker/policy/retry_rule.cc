@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "broker/wording.h"
+#include "tarrymq/broker/protect_options.h"
 
 namespace tarry {
 
@@ -38,11 +39,15 @@ bool RetryRule::spells_out(std::string_view queue) const {
           std::ranges::count(words, queue) > 0);
 }
 
-bool RetryRule::admits(const RuledQueue& queue) const {
-  if (spares(queue.name) || excepts(queue.name)) return false;
-  if (info.apply_to == kWorkQueues)
-    return queue.is_work || (info.protects && queue.lasts) || spells_out(queue.name);
-  return info.apply_to != (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues");
+std::string_view RetryRule::why_left_out(const RuledQueue& queue) const {
+  if (spares(queue.name)) return kRulesOwnTarget;
+  if (excepts(queue.name)) return kExceptedQueue;
+  if (info.apply_to == (queue.type == QueueType::quorum ? "classic_queues" : "quorum_queues"))
+    return "of another type";
+  const bool asks_for_work = info.apply_to == kWorkQueues
+                                 ? !(info.protects && queue.lasts)
+                                 : info.protects && queue.why_no_work == kExclusiveQueue;
+  return asks_for_work && !spells_out(queue.name) ? queue.why_no_work : "";
 }
 
 Result<void, PeerError> check_rule_settings(const RetryRuleInfo& info) {

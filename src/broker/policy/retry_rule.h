@@ -12,6 +12,7 @@
 namespace tarry {
 
 inline constexpr std::string_view kWorkQueues = "work_queues";
+inline constexpr std::string_view kExclusiveQueue = "exclusive to one connection";
 inline constexpr std::string_view kProtectPrefix = "protect-";
 inline constexpr size_t kExceptedQueuesMax = 1000;
 
@@ -19,8 +20,8 @@ inline constexpr size_t kExceptedQueuesMax = 1000;
 struct RuledQueue {
   std::string_view name;
   QueueType type;
-  bool is_work;       // work_queues.h
-  bool lasts = true;  // It is durable, and neither exclusive nor auto-delete.
+  std::string_view why_no_work{};  // is "" for a work queue (work_queues.h)
+  bool lasts = true;               // It is durable, and neither exclusive nor auto-delete.
 };
 
 /// Returns the alternatives of a pattern without anchors, parentheses and escapes.
@@ -43,8 +44,9 @@ struct RetryRule {
   bool excepts(std::string_view queue) const { return std::ranges::count(info.except, queue) > 0; }
   /// Says whether the pattern has the whole of a name that it matches, as ^a$ and ^a(b|c)$ do.
   bool spells_out(std::string_view queue) const;
-  /// Says whether the rule is for this queue if its pattern matches.
-  bool admits(const RuledQueue& queue) const;
+  /// Returns why the rule is not for this queue although its pattern matches, or "".
+  std::string_view why_left_out(const RuledQueue& queue) const;
+  bool admits(const RuledQueue& queue) const { return why_left_out(queue).empty(); }
   bool covers(const RuledQueue& queue) const {
     return admits(queue) && pattern.matches(queue.name);
   }

@@ -43,7 +43,7 @@ std::string_view why_left_out(const RetryRule& rule, const RuledQueue& queue) {
   if (rule.spares(queue.name)) return "leaves its own dead-letter queue alone";
   return rule.excepts(queue.name)
              ? "leaves out the queues in except"
-             : "leaves out a short-lived queue that is exclusive or no work queue";
+             : "leaves out an exclusive queue";
 }
 
 /// A policy's rule is stronger than all others. With `protect`, it only takes the place of the

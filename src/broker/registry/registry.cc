@@ -14,6 +14,8 @@
 namespace tarry {
 namespace {
 
+constexpr size_t kFormerExclusiveMax = 16384;
+
 struct SystemExchange {
   std::string_view name;
   ExchangeType type;
@@ -100,6 +102,14 @@ bool Vhost::is_abandoned(const QueueEntry& entry) const {
          exclusive.at(entry.exclusive_owner).abandoned;
 }
 
+bool Vhost::has_lost_reply_queue(std::string_view name_) const {
+  if (const auto it = queues.find(name_); it != queues.end()) return is_abandoned(*it->second);
+  const size_t hash = std::hash<std::string_view>()(name_);
+  const auto slot = former_exclusive.find(hash % kFormerExclusiveMax);
+  // No client can declare a name with that prefix.
+  return name_.starts_with("amq.gen-") || (slot != former_exclusive.end() && slot->second == hash);
+}
+
 void Vhost::add_queue(std::shared_ptr<QueueEntry> entry) {
   mutex.check_exclusive();
   entry->claim.set(kQueueClaimBytes + claim_of_arguments(entry->arguments));
@@ -150,6 +160,8 @@ void Vhost::drop_queue(const QueueEntry& entry) {
   past.add_counters(entry.handle->figures().read());
   by_id.erase(entry.handle->id);
   if (const auto owned = exclusive.find(entry.exclusive_owner); owned != exclusive.end()) {
+    const size_t hash = std::hash<std::string_view>()(entry.identity().name);
+    former_exclusive[hash % kFormerExclusiveMax] = hash;
     std::vector<QueueEntry*>& of_owner = owned->second.queues;
     of_owner.back()->position_in_owner = entry.position_in_owner;
     of_owner[entry.position_in_owner] = of_owner.back();

@@ -149,6 +149,9 @@ struct Vhost {
       rule_targets;  // the dead-letter queues that rules and policies name
   boost::unordered_flat_map<QueueId, std::shared_ptr<QueueHandle>, std::hash<QueueId>> by_id;
   std::unordered_map<ConnectionId, ExclusiveQueues> exclusive;  // by owner
+  /// The hashes of the names of the exclusive queues that were removed last. Each takes the slot
+  /// that it selects, so a few are forgotten early.
+  std::unordered_map<uint16_t, size_t> former_exclusive;
   /// The open connections whose declaration of an exclusive queue waits for a reserved name.
   std::multiset<ConnectionId> waiting_owners;
   size_t holding_queues = 0, abandoned_queues = 0;
@@ -170,6 +173,8 @@ struct Vhost {
   std::optional<Destination> find_destination(const std::string& name_, bool is_queue) const;
   /// Returns true for an exclusive queue whose connection has ended.
   bool is_abandoned(const QueueEntry& entry) const;
+  /// Returns true if the name was that of an exclusive or server-named queue, and is free now.
+  bool has_lost_reply_queue(std::string_view name_) const;
   size_t listed_queue_count() const { return queues.size() - abandoned_queues; }
   /// Reports whether a local user, or else the token, has any permission here.
   bool is_open_to(const std::string& user, const TokenGrant* token) const;

@@ -140,24 +140,17 @@ void put_coverage(Json& out, const Protection& plan) {
     if (by_degree[degree].count > 0) lines.push_back(label + some_names(by_degree[degree]));
   }
   if (lines.empty())
-    lines.emplace_back(
-        "No work queue matches yet. The rule applies to those that are declared later.");
+    lines.emplace_back("No queue matches yet. The rule applies to those that are declared later.");
   out["queues"] = by_degree[Degree::full].count + by_degree[Degree::partial].count;
-  out["standing_by"] = plan.standing_by.names;
-  if (plan.standing_by.count > 0)
-    lines.push_back(
-        "Standing by (they look like wait, reply or dead-letter queues, so repeat this if a worker "
-        "subscribes): " +
-        some_names(plan.standing_by));
   out["left_out"] = Json::array();
   for (const auto& [reason, queues] : plan.left_out) {
     lines.push_back("Left out (" + reason + "): " + some_names(queues));
     for (const std::string& queue : queues.names)
       out["left_out"].push_back({{"queue", queue}, {"reason", reason}});
   }
-  if (plan.left_out.size() > plan.left_out.count(Protection::kOwnTarget) +
-                                 plan.left_out.count(Protection::kStream) +
-                                 plan.left_out.count(Protection::kExcepted))
+  if (plan.left_out.size() > plan.left_out.count(kRulesOwnTarget) +
+                                 plan.left_out.count(kStreamQueue) +
+                                 plan.left_out.count(kExceptedQueue))
     lines.emplace_back(
         "If one of those is a work queue, protect it by its whole name, as in '^name$'.");
   for (const std::string& rule : plan.based_on)

@@ -185,8 +185,6 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
     terms.is_parked = !terms.max_wait_ms && is_parked(numbers, failures, watch.has_value());
     if (figure_age_ms(numbers[Figure::busy_since_ms], now_ms_) > 0 && is_held_by_link(queue))
       terms.is_parked = terms.may_be_held = true;
-    // Dramatiq's workers hold the messages of NAME.DQ until they are due.
-    terms.may_be_held |= queue.name.ends_with(".DQ");
     const Harm harm = watch ? watch->observe(numbers, terms) : Harm{};
     if (watch && survey_.learns)
       monitor_.watches.put(queue.id, *watch, queue.durable && !queue.exclusive);

@@ -295,7 +295,7 @@ uint32_t Deliveries::take_returns(Lane& lane, Consumer& consumer, uint32_t most)
   uint64_t bytes = 0;
   for (Fetched fetched; count < most && consumer.batch_bytes < pass_bytes_; ++count) {
     if (lane.log->read(nth_of(ready->run, count), fetched) != Fetch::ok ||
-        expiry_.has_expired(fetched, true))
+        expiry_.has_expired(fetched, true) || waiting_.may_lack_caller(fetched.record))
       break;
     consumer.batch.push_back({fetched.record, fetched.position, lane.number, ready->counter, true,
                               show_counter, error_of(lane, fetched)});
@@ -408,7 +408,7 @@ void Deliveries::kill_expired(Lane& lane, Head& head) {
                                                                uint64_t bytes,
                                                                uint64_t redelivered) {
   settlement_.note_delivered(count, bytes);
-  if (count > 0) looks::note_deliveries(queue_, std::span(consumer.batch).last(count));
+  settlement_.looks().note_deliveries(std::span(consumer.batch).last(count));
   if (consumer.request.no_ack) {
     queue_.counts.add(Figure::delivered_no_ack, count);
   } else if (count > 0) {

@@ -1,35 +1,38 @@
 #pragma once
 
+#include <array>
 #include <span>
 
 #include "queue/core/queue_context.h"
+#include "tarrymq/runtime/lazy_container.h"
+#include "tarrymq/runtime/sparse_map.h"
 
-// Tells a look into a queue from the failure of a job (flow-spec 4). It goes by the latest
-// delivery, because the messages of one queue are alike, and so it keeps nothing for each of them.
-namespace tarry::looks {
+namespace tarry {
 
-inline bool is_looked_at(const QueueContext& queue) {
-  return queue.figures().shows_dead_letters.load(std::memory_order_relaxed);
-}
+/// Tells a look into a queue from the failure of a job (flow-spec 4). Each delivery gets the role
+/// of its message, which comes back with its settlement.
+class Looks {
+ public:
+  explicit Looks(const QueueContext& queue) : queue_(queue) {}
 
-/// Says whether an arriving message keeps its x-delivery-count, as in a queue that does not count.
-bool keeps_count(const QueueContext& queue, const PublishRequest& request);
+  void note_deliveries(std::span<Delivery> deliveries) {
+    if (queue_.settings().allows_looks) give_roles(deliveries);
+  }
+  /// Notes a return, and says whether it is a look.
+  bool note_return(Outcome outcome, const SettleRun& settled, bool is_subscribed);
 
-void judge_deliveries(QueueContext& queue, std::span<Delivery> deliveries);
+ private:
+  void give_roles(std::span<Delivery> deliveries);
+  uint64_t streak_of(uint64_t message) const;
 
-/// There must be at least one. Those that are looked at go on showing the count of their death.
-inline void note_deliveries(QueueContext& queue, std::span<Delivery> deliveries) {
-  const Looks looks = queue.settings().looks;
-  if (looks > Looks::at_dead_letters || is_looked_at(queue) ||
-      (looks == Looks::at_dead_letters && deliveries.back().record.hops > 0)) [[unlikely]]
-    judge_deliveries(queue, deliveries);
-}
+  const QueueContext& queue_;
+  /// By message_id(), the time at which a streak of returns ends, and its length in the low byte.
+  /// The first map is the newer one, and takes the place of the second at `turn_over_ms_`.
+  std::array<LazyContainer<SparseMap>, 2> streaks_;
+  uint64_t turn_over_ms_ = 0;
+};
 
-/// Says whether a return is a look. `by_worker` means that a subscribed consumer has rejected it.
-inline bool is_look(const QueueContext& queue, bool by_worker) {
-  const Looks looks = queue.settings().looks;
-  if (looks == Looks::at_nothing || (by_worker && looks != Looks::at_replies)) return false;
-  return looks == Looks::at_everything || is_looked_at(queue);
-}
+/// Says whether the broker has moved a message here as the dead letter of another queue.
+bool is_dead_letter(const QueueContext& queue, ByteSpan header, uint8_t hops);
 
-}  // namespace tarry::looks
+}  // namespace tarry

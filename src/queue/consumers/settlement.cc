@@ -63,8 +63,7 @@ void PacedRequeues::requeue(Lane& lane, const Run& run, uint32_t counter, uint64
 /// take hours, and blocks the messages behind it. It continues with its previous counter instead.
 void PacedRequeues::pace_unstored_requeues(Lane& lane) {
   const CameBack& back = lane.came_back();
-  const bool packed_too = !queue_.store.passed(back.counters_ticket());
-  for (auto one = back.from(0, packed_too); one; one = back.from(one->end_key(), packed_too)) {
+  for (auto one = back.from(0, false); one; one = back.from(one->end_key(), false)) {
     if (queue_.store.passed(one->ticket)) continue;
     const uint64_t body_bytes = lane.take(one->run.first, {}, one->run.count)->body_bytes;
     requeue(lane, one->run, one->counter - 1, body_bytes);
@@ -91,7 +90,10 @@ void PacedRequeues::check_disk() {
 void Settlement::settle(Outcome outcome, std::span<const SettleRun> runs) {
   if (queue_.gone()) return;
   queue_.refresh_time();
-  if ((outcome > Outcome::auto_ack && (queue_.flow || looks::is_look(queue_, false))) ||
+  std::vector<SettleRun> counted;
+  if (uncounted_out_ && outcome > Outcome::auto_ack && queue_.counts_deliveries()) [[unlikely]]
+    runs = counted = without_uncounted(runs);
+  if ((outcome > Outcome::auto_ack && (queue_.flow || queue_.settings().allows_looks)) ||
       queue_.withdrawals) [[unlikely]] {
     for (const SettleRun& run : queue_.flow ? runs : runs.first(0)) {
       if (const Ending ending = ending_of(outcome, run); ending.lost) {
@@ -198,10 +200,7 @@ void Settlement::store_attempts() {
 
 /// A look comes back at once and does not count, like a delivery that was cut off.
 bool Settlement::is_look(Outcome outcome, const SettleRun& settled) {
-  if (outcome <= Outcome::auto_ack || outcome == Outcome::drop || outcome >= Outcome::cut_off)
-    return false;
-  return looks::is_look(queue_,
-                        outcome < Outcome::drop && consumers_.find(settled.consumer) != nullptr);
+  return looks_.note_return(outcome, settled, consumers_.find(settled.consumer) != nullptr);
 }
 
 inline DeliveryEnd Settlement::end_of(Outcome outcome, const SettleRun& settled,
@@ -310,6 +309,7 @@ void Settlement::settle(OwnWord word) {
   queue_.schedule();
   if (queue_.gone()) return answers_.confirm_settlement(word, Answers::Verdict::refused);
   queue_.refresh_time();
+  if (uncounted_out_) word.delivery = without_uncounted({&word.delivery, 1}).front();
   const SettleRun settled = word.delivery;
   const QueueSettings& settings = queue_.settings();
   const Outcome outcome = word.overdue ? Outcome::timed_out : Outcome::reject_requeue;
@@ -351,7 +351,7 @@ void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end
   end.record_matters = expiry_.applies_to(lane) || (word && !word->published_hashes.empty());
   switch (const DeliveryVerdict verdict = judge(end, queue_.settings()); verdict.fate) {
     case Fate::undo:
-      return lane.undo_delivery(settled, may_be_unstored(settled.counter));
+      return lane.undo_delivery(settled);
     case Fate::end:
       retries_.end_delivered(lane, settled.run, verdict.cause, settled.counter, word);
       break;
@@ -376,12 +376,13 @@ void Settlement::carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end
 }
 
 /// A queue that does not count deliveries keeps the counter only in memory. It is needed for the
-/// redelivered flag, and for a limit or retries that an operator sets later.
+/// redelivered flag, and to notice a loop of requeues.
 void Settlement::requeue(Lane& lane, const SettleRun& settled, bool free) {
   const uint32_t counter = free ? settled.counter : raised(settled.counter);
-  const bool store = free ? may_be_unstored(counter) : queue_.counts_deliveries();
+  const bool store = !free && queue_.counts_deliveries();
   if (!free && counter > kUsualRequeuesMax) queue_.counts.add(Figure::repeated, settled.run.count);
-  if (!store) lane.unpark(settled, counter);
+  if (!store) lane.unpark(settled);
+  if (!store && !free) lane.note_uncounted(settled);
   lane.put_back({settled.run, counter, Place::requeued, Past::delivered, false, settled.body_bytes},
                 store);
   for (uint32_t i = 0; free && i < settled.run.count; ++i)
@@ -390,7 +391,19 @@ void Settlement::requeue(Lane& lane, const SettleRun& settled, bool free) {
 
 void Settlement::begin_counting() {
   uncounted_out_ = unacked_ > 0;
-  for (Lane* lane : lanes_.all()) lane->store_counters();
+  for (Lane* lane : lanes_.all()) lane->begin_counting();
+}
+
+std::vector<SettleRun> Settlement::without_uncounted(std::span<const SettleRun> runs) {
+  std::vector<SettleRun> out;
+  for (SettleRun rest : runs) {
+    while (rest.run.count > 0) {
+      SettleRun one = take_front(rest, 1);
+      one.counter = lanes_.at(one.lane).take_counted(one.run.first, one.counter);
+      if (out.empty() || !out.back().join(one, false)) out.push_back(one);
+    }
+  }
+  return out;
 }
 
 }  // namespace tarry

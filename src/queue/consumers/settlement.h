@@ -61,10 +61,11 @@ class Settlement {
   }
   void note_got(Delivery& delivery, ConnectionId by) {
     note_redelivered({&delivery, 1});
-    looks::note_deliveries(queue_, {&delivery, 1});
+    looks_.note_deliveries({&delivery, 1});
     note_delivered(1, delivery.record.body.size());
     consumers_.other_workload({})->add(std::span(&delivery, 1), by, queue_.now_ms(), true);
   }
+  Looks& looks() { return looks_; }
   /// Returns what consumers have finished since the last call.
   WorkDone take_work_done() { return std::exchange(work_done_, {}); }
 
@@ -74,8 +75,8 @@ class Settlement {
   /// Takes back deliveries that have never reached their client.
   void take_back(ConsumerId consumer, std::span<const Delivery> deliveries);
 
-  /// Call this when the queue begins to count deliveries. It stores the counters that were only in
-  /// memory, so that a crash cannot lower them once they have been shown (retry-spec 44).
+  /// Call this when the queue begins to count deliveries. It forgets the requeues that did not
+  /// count (retry-spec 44).
   void begin_counting();
 
   void begin_turn() {
@@ -105,10 +106,7 @@ class Settlement {
                std::string_view error = {});
   void carry_out(Lane& lane, const SettleRun& settled, DeliveryEnd end, OwnWord* word = nullptr);
   void requeue(Lane& lane, const SettleRun& settled, bool free);
-  /// Returns true if a counter may be only in memory, although the queue shows it.
-  bool may_be_unstored(uint32_t counter) const {
-    return uncounted_out_ && counter > 0 && queue_.counts_deliveries();
-  }
+  std::vector<SettleRun> without_uncounted(std::span<const SettleRun> runs);
 
   QueueContext& queue_;
   Lanes& lanes_;
@@ -122,6 +120,7 @@ class Settlement {
   bool has_late_attempts_ = false;
   WorkDone work_done_;
   PacedRequeues paced_;
+  Looks looks_{queue_};
 };
 
 }  // namespace tarry

@@ -5,6 +5,8 @@
 #include <cstring>
 #include <utility>
 
+#include "queue/failures/frameworks.h"
+
 namespace tarry {
 namespace {
 
@@ -132,20 +134,21 @@ inline void Workload::pass_time(uint64_t now_ms) {
 [[gnu::flatten]] void Workload::add_among_others(std::span<const Delivery> deliveries,
                                                  ConnectionId to, uint64_t now_ms, bool are_due) {
   // Each of Celery's tasks has this header, and it is a string in a scheduled one.
-  if (changed_ms_ == 0 && has_encoded(deliveries.front(), "\3eta")) [[unlikely]]
+  const auto is_held = [](const Delivery& one) { return is_held_until_due(one.record); };
+  if (changed_ms_ == 0 && (has_encoded(deliveries[0], "\3eta") || is_held(deliveries[0])))
     scheduled_ = std::make_unique<DeliveryList>();
   pass_time(now_ms);
   if (count_ == 0) {
     busy_since_ms_ = changed_ms_;
     open_work_ms_ = 0;
   }
-  const bool may_wait = scheduled_ && !are_due;
+  const bool may_wait = scheduled_ && (!are_due || is_held(deliveries[0]));
   while (!deliveries.empty()) {
     const Delivery& first = deliveries.front();
     const uint64_t reach =
         position_key(deliveries.back().position) - position_key(first.position) + 1;
     const auto count = static_cast<uint32_t>(reach == deliveries.size() && !may_wait ? reach : 1);
-    const bool waits = may_wait && has_encoded(first, "\3etaS");
+    const bool waits = may_wait && (has_encoded(first, "\3etaS") || is_held(first));
     for_each_block(first.lane, {first.position, count}, [&](uint64_t block, uint64_t bits) {
       (waits ? *scheduled_ : list_).add({block, bits, changed_ms_, to});
     });

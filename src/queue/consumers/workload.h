@@ -117,7 +117,7 @@ class Workload {
   WorkDone settle_among_others(const SettleRun& settled, uint64_t now_ms);
 
   DeliveryList list_;
-  /// The tasks that a Celery worker holds until their `eta`. It is null for other consumers.
+  /// The tasks that a worker of Celery or Dramatiq holds until their `eta`, or else null.
   std::unique_ptr<DeliveryList> scheduled_;
   uint64_t count_ = 0;  // in list_
   uint64_t at_once_ = 1;

@@ -187,6 +187,11 @@ bool continues_celery_task(ByteSpan headers) {
          (id && parent && as_text(id->value) == as_text(parent->value));
 }
 
+/// A caller is flattened, and the compiler would never finish it with the parser inside.
+[[gnu::noinline]] bool has_dramatiq_eta(const RecordView& record) {
+  return !text_in_body(record, R"("eta":)", {"options", "eta"}).empty();
+}
+
 std::string dramatiq_trace(const RecordView& record) {
   return text_in_body(record, "actor_name\"", {"options", "traceback"});
 }

@@ -46,6 +46,12 @@ bool names_faults(const MessageFilter& filter);
 /// from another process than the one that holds the delivery, so only its headers tell.
 bool continues_celery_task(ByteSpan headers);
 
+bool has_dramatiq_eta(const RecordView& record);
+/// Dramatiq's workers hold such a message unacknowledged until it is due, and then publish it anew.
+inline bool is_held_until_due(const RecordView& record) {
+  return as_text(record.body.bytes()).starts_with(R"({"queue_name":)") && has_dramatiq_eta(record);
+}
+
 /// These return "" if the message has none.
 std::string dramatiq_trace(const RecordView& record);
 std::string task_name(const RecordView& record);

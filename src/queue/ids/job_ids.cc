@@ -37,7 +37,7 @@ JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_
   }
   const Holders::Sender sender{publisher_ = request.from.connection, held_earlier};
   const bool keeps_last = queue_.settings().jobs->job_keep == JobKeep::last;
-  replaces_ = !moved && keeps_last && !says_it_returns(request.header) &&
+  replaces_ = !moved && keeps_last && !may_come_again(request) &&
               !holders_.is_outdated(id->check, sender);
   if (known_.may_grow())
     return moved || keeps_last ? Check::store : check_duplicate(request, *id, sender);
@@ -51,10 +51,28 @@ JobIds::Check JobIds::check(const PublishRequest& request, bool moved, bool may_
 
 /// Other queues' deaths and counts prove nothing, because workers and links pass them on with jobs
 /// that are new here.
-bool JobIds::says_it_returns(ByteSpan header) const {
-  const auto view = PropertiesView::parse(header);
+bool JobIds::may_come_again(const PublishRequest& request) const {
+  const auto view = PropertiesView::parse(request.header);
   return view && (view->has_fault || continues_celery_task(view->headers) ||
-                  (view->has_death && has_died_in(view->headers, queue_.identity.name)));
+                  (view->has_death && has_died_in(view->headers, queue_.identity.name)) ||
+                  only_waits_here(request, *view));
+}
+
+/// A wait queue has no workers itself, and what expires in it goes to a queue that has some.
+bool JobIds::only_waits_here(const PublishRequest& request, const PropertiesView& view) const {
+  const QueueSettings& settings = queue_.settings();
+  DeadLetterSink* router = queue_.letter_sink();
+  const auto has_workers = [&](const std::string& name) {
+    return router->has_workers(queue_.identity.vhost, name);
+  };
+  if (!settings.ids_from_broad_rule || !router || !queue_.expires_onward() ||
+      (!settings.message_ttl_ms && request.ttl_ms == kNoTtl) || has_workers(queue_.identity.name))
+    return false;
+  const std::string key(split_route(request.route).routing_key);
+  return std::ranges::any_of(
+      router->queues_behind(queue_.identity.vhost, *settings.dead_letter_exchange,
+                            settings.dead_letter_routing_key.value_or(key), view),
+      has_workers);
 }
 
 JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHash& id,
@@ -75,7 +93,7 @@ JobIds::Check JobIds::check_duplicate(const PublishRequest& request, const IdHas
   const bool looked = known_.with_index([&](IdIndex& index) {
     if (!index.walk(id, true, judge)) index.walk(id, false, judge);
   });
-  if (looked && (!taken || copied_ || says_it_returns(request.header))) return Check::store;
+  if (looked && (!taken || copied_ || may_come_again(request))) return Check::store;
   if (looked && keep_origin(request)) {
     dead_letters_.discard_duplicate(request, answers_.when_stored(persistent));
   } else {

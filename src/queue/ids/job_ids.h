@@ -59,7 +59,8 @@ class JobIds final : public LetterWatcher {
 
   std::optional<uint64_t> key_in(ByteSpan header) const;
   bool is_superseded(const PublishRequest& retry);
-  bool says_it_returns(ByteSpan header) const;
+  bool may_come_again(const PublishRequest& request) const;
+  bool only_waits_here(const PublishRequest& request, const PropertiesView& view) const;
   Check check_duplicate(const PublishRequest& request, const IdHash& id,
                         const Holders::Sender& sender);
   bool has_live_copy(uint64_t message) const;

@@ -32,10 +32,8 @@ uint64_t PackedMessages::take(uint64_t key, uint64_t body_bytes) {
 }
 
 /// Leaves out the messages before `from_key`.
-inline ReadyRun CameBack::view(ReadyRun ready, uint64_t from_key) const {
+inline ReadyRun CameBack::view(ReadyRun ready, uint64_t from_key) {
   if (from_key > ready.key()) ready.split(static_cast<uint32_t>(from_key - ready.key()));
-  if (ready.place == Place::requeued && ready.counter > 0)
-    ready.ticket = std::max(ready.ticket, counters_ticket_);
   return ready;
 }
 
@@ -64,7 +62,7 @@ void CameBack::clear() {
   packed_.clear();
   by_place_ = {};
   by_past_ = {};
-  unpacked_due_ = counters_ticket_ = pack_after_ = 0;
+  unpacked_due_ = pack_after_ = 0;
 }
 
 std::optional<ReadyRun> CameBack::find(const Position& position) const {

@@ -139,9 +139,6 @@ class CameBack {
   /// Packs the runs whose tickets have passed. Due ones lose their times. Returns how many are
   /// left.
   size_t pack(const StoreShard& store);
-  /// All requeued messages that have a counter also wait for this ticket.
-  void set_counters_ticket(Ticket ticket) { counters_ticket_ = ticket; }
-  Ticket counters_ticket() const { return counters_ticket_; }
 
  private:
   template <class Index>
@@ -172,7 +169,7 @@ class CameBack {
   };
 
   static size_t line_of(Place place, Past past) { return size_t(place) * 2 + size_t(past); }
-  ReadyRun view(ReadyRun ready, uint64_t from_key = 0) const;
+  static ReadyRun view(ReadyRun ready, uint64_t from_key = 0);
   std::optional<ReadyRun> unpack(const Packed::value_type& packed,
                                  std::optional<uint64_t> key) const;
   Runs& by_position() const;
@@ -190,7 +187,6 @@ class CameBack {
   std::array<Sum, 3> by_place_{};
   std::array<uint64_t, 2> by_past_{};
   uint64_t unpacked_due_ = 0;
-  Ticket counters_ticket_ = 0;
   Ticket pack_after_ = 0;  // saves looking at the same runs in each turn
 };
 

@@ -189,7 +189,7 @@ void Lane::hand_out(const Head& head, bool peek) {
   note_delivery(ready.run.first, ready.counter, count);
 }
 
-void Lane::undo_delivery(const SettleRun& settled, bool store) {
+void Lane::undo_delivery(const SettleRun& settled) {
   ReadyRun rest{.run = settled.run, .counter = settled.counter, .body_bytes = settled.body_bytes};
   while (rest.run.count > 0) {
     ReadyRun part = rest.split(may_be_due(rest.counter) || has_paced() ? 1 : rest.run.count);
@@ -203,7 +203,7 @@ void Lane::undo_delivery(const SettleRun& settled, bool store) {
       part.place = Place::due;
       part.order = *order;
     }
-    put_back(part, store && part.place == Place::requeued);
+    put_back(part);
   }
   end_delivery(settled);
 }
@@ -215,10 +215,10 @@ void Lane::forget_places(const SettleRun& settled) {
   if (due_out_.empty()) uncounted_due_out_ = false;
 }
 
-void Lane::unpark(const SettleRun& settled, uint32_t counter) {
+void Lane::unpark(const SettleRun& settled) {
   for (uint32_t i = 0; i < settled.run.count && may_be_due(settled.counter); ++i) {
     const Position position = nth_of(settled.run, i);
-    if (due_out_.find(position_key(position))) log->requeue({position, 1}, counter, true);
+    if (due_out_.find(position_key(position))) log->requeue({position, 1}, settled.counter, true);
   }
 }
 
@@ -248,16 +248,35 @@ void Lane::allow_paced(std::optional<uint64_t> count) {
 
 // -- Changes of the settings
 
-void Lane::store_counters() {
-  for (auto next = came_back_.from(0); next;) {
-    ReadyRun ready = *next;
-    while ((next = came_back_.from(ready.end_key())) && next->key() == ready.end_key() &&
-           next->counter == ready.counter && next->place == ready.place)
-      ready.run.count += next->run.count;
-    if (ready.place != Place::requeued || ready.counter == 0) continue;
-    log->requeue(ready.run, ready.counter, true);
-    if (queue_.identity.durable) came_back_.set_counters_ticket(queue_.store.ticket());
+void Lane::note_uncounted(const SettleRun& settled) {
+  SparseMap& counted = counted_.get();
+  const uint64_t first = position_key(settled.run.first);
+  for (uint64_t key = first; key < first + settled.run.count; ++key) {
+    if (!counted.find(key)) counted.set(key, settled.counter);
   }
+}
+
+uint32_t Lane::take_counted(const Position& position, uint32_t counter) {
+  const auto counted = counted_.view().find(position_key(position));
+  if (!counted) return counter;
+  counted_.get().erase(position_key(position));
+  counter = std::min(counter, static_cast<uint32_t>(*counted));
+  log->note_free_return(position, counter);
+  return counter;
+}
+
+void Lane::begin_counting() {
+  const SparseMap& counted = counted_.view();
+  counted.for_each([&](uint64_t key) {
+    auto ready = came_back_.from(key);
+    if (!ready || ready->key() != key) return;
+    uint32_t count = 1;
+    while (count < ready->run.count && counted.find(key + count) == counted.find(key)) ++count;
+    ready = came_back_.take(ready->run.first, {}, count);
+    for (uint32_t i = 0; i < count; ++i)
+      ready->counter = take_counted(nth_of(ready->run, i), ready->counter);
+    came_back_.add(*ready);
+  });
 }
 
 void Lane::admit_all() {

@@ -120,6 +120,7 @@ class Lane {
   /// The message is gone for good. Everybody else calls DeadLetterStage::end().
   void settle(const Run& run, EndCause cause) {
     queue_.balance.ended[size_t(cause)] += run.count;
+    if (!counted_.empty()) counted_.get().erase(position_key(run.first), run.count);
     log->settle(run);
   }
   /// Removes all ready messages, and the `waiting` ones. Those that are rescued are dying then.
@@ -132,13 +133,13 @@ class Lane {
   /// Takes the start of a due or requeued run, whose counter must not be 0, for a consumer.
   void hand_out(const ReadyRun& ready, uint32_t count, uint64_t body_bytes);
   /// Returns each message to the place that it was taken from, with its counter unchanged.
-  void undo_delivery(const SettleRun& settled, bool store);
+  void undo_delivery(const SettleRun& settled);
   void end_delivery(const SettleRun& settled) {
     if (!due_out_.empty() || !paced_out_.empty()) forget_places(settled);
   }
   /// Stores the counter of those among the messages that were due. Otherwise a start would find
   /// them parked.
-  void unpark(const SettleRun& settled, uint32_t counter);
+  void unpark(const SettleRun& settled);
   void note_delivery(const Position& position, uint32_t counter, uint32_t count = 1) const;
   void note_no_delivery(const Run& run, uint32_t counter) const;
   /// Returns how many of a message's `counter` returns were no failures (retry-spec 55).
@@ -158,8 +159,12 @@ class Lane {
 
   // -- Changes of the settings
 
-  /// Stores the counters of all requeued messages, which then wait until those are durable.
-  void store_counters();
+  /// Notes a requeue that does not count, and so raises the counters only in memory.
+  void note_uncounted(const SettleRun& settled);
+  /// Returns a message's counter without those requeues, and forgets them.
+  uint32_t take_counted(const Position& position, uint32_t counter);
+  /// Does so for all ready messages.
+  void begin_counting();
   /// Notes in the log that all due messages have been let in, also those that are out.
   void admit_all();
   /// A queue with groups does this, because what came back may stay for a long time.
@@ -236,6 +241,7 @@ class Lane {
   CameBack::Key read_ahead_to_;  // among the due messages
   std::unique_ptr<std::vector<Run>> changes_;
   LazyContainer<SparseMap> withdrawn_;  // the reasons, by position_key
+  LazyContainer<SparseMap> counted_;    // the counters from before note_uncounted(), likewise
 };
 
 }  // namespace tarry

@@ -14,6 +14,7 @@
 #include "queue/ready/length_limits.h"
 #include "queue/retries/clock_watch.h"
 #include "queue/retries/due_time.h"
+#include "tarrymq/amqp/properties.h"
 #include "tarrymq/retry/companion.h"
 #include "tarrymq/runtime/lazy_container.h"
 
@@ -99,13 +100,18 @@ class WaitingMessages {
                      const DueTime& due);
   enum class Timing : uint8_t {
     due,
-    planned,  ///< It was early, and has left its lane.
-    blocked,  ///< It is early, and a later turn has to plan it.
+    planned,  ///< It has left its lane, because it was early or its caller has gone.
+    blocked,  ///< A later turn has to do that.
   };
   /// Call this before a head is handed out (job-spec 6).
   Timing check_timing(Lane& lane, Head& head) {
+    if (may_lack_caller(head.fetched.record) && has_caller_gone(lane, head.fetched)) [[unlikely]]
+      return end_request(lane, head);
     const bool may_be_early = may_have_due_time(queue_, head.fetched.record.header);
     return may_be_early ? plan_if_early(lane, head) : Timing::due;
+  }
+  bool may_lack_caller(const RecordView& record) const {
+    return queue_.settings().is_protected && has_property(record.header, property_flag::reply_to);
   }
 
   // -- After a change of the queue's TTL or a step of the clock, a job recomputes when each message
@@ -154,6 +160,8 @@ class WaitingMessages {
   Length without_found_excess();
   ColdReader make_cold(uint8_t lane, uint32_t segment, std::span<const DueEntry> entries);
   ColdReader reader_of(uint8_t lane, uint32_t segment, uint64_t queue_ttl_ms, bool stored);
+  bool has_caller_gone(Lane& lane, const Fetched& fetched) const;
+  Timing end_request(Lane& lane, Head& head);
   Timing plan_if_early(Lane& lane, Head& head);
   void plan(Lane& lane, const Position& position, const RecordView& record, uint32_t counter,
             const DueTime& due);

@@ -382,7 +382,7 @@ void pass_note(DeliverySink& sink, RemoteBatch::Note what, ConsumerId consumer, 
 void append_runs(std::vector<SettleRun>& out, ConsumerId consumer,
                  std::span<const Delivery> batch) {
   for (const Delivery& d : batch) {
-    const SettleRun one{{d.position, 1}, d.lane, d.counter, consumer, d.record.body.size()};
+    const SettleRun one = d.to_settle(consumer);
     if (out.empty() || !out.back().join(one, true)) out.push_back(one);
   }
 }

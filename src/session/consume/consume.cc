@@ -178,11 +178,7 @@ void Channel::on(const method::BasicGet& m) {
                                  // anyone.
                                  QueueRef& ref = connection->queues().hold(queue);
                                  connection->queues().settle(ref, Outcome::not_delivered,
-                                                             {Run{reply.got->position, 1},
-                                                              reply.got->lane,
-                                                              reply.got->counter,
-                                                              {},
-                                                              reply.got->record.body.size()});
+                                                             reply.got->to_settle({}));
                                  connection->queues().release(ref);
                                  connection->flush_later();
                                });
@@ -209,13 +205,12 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
   append_content(connection_.outbound(), number, connection_.fit_into_frame(header_of(d)),
                  d.record.body.bytes(), connection_.frame_max());
   send_if_in_file(d.record.body, tag);
-  const SettleRun one{Run{d.position, 1}, d.lane, d.counter, {}, d.record.body.size()};
+  const SettleRun one = d.to_settle({}, connection_.awaits_replies_in(queue->identity));
   QueueRef& ref = connection_.queues().hold(queue);
   if (no_ack) {
     connection_.settle_when_sent(ref, one);
   } else {
     hold({tag, &ref, one, connection_.shard().steady_now()});
-    watch_deadlines(ref, {}, tag, 1);
     watch_rejections(ref);
   }
   connection_.queues().release(ref);

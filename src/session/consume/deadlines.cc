@@ -16,14 +16,32 @@ bool is_get(ConsumerId consumer) { return consumer == ConsumerId{}; }
 
 }  // namespace
 
-void Deadlines::watch(ConsumerId consumer, uint64_t first_tag, uint64_t count,
-                      uint32_t deadline_ms) {
-  if (connection_.login().of_link) return;
-  auto& clocks = holders_[consumer].clocks;
+void Deadlines::review(ConnectionImpl& connection) {
+  if (connection.released()) return;
+  auto numbers = connection.channels_.numbers();
+  connection.start_job([&connection, numbers](Slice& slice) mutable {
+    for (; !numbers.empty() && slice.has_room(); numbers.pop_back()) {
+      Channel* c = connection.channel(numbers.back());
+      if (!c || !c->open()) continue;
+      slice.spend(static_cast<int64_t>(c->unacked_.count()) + 1);
+      c->unacked_.each([c](const UnackedRun& run) { c->watch_deadlines(run); });
+    }
+    return numbers.empty();
+  });
+}
+
+void Deadlines::watch(const UnackedRun& run, uint32_t deadline_ms) {
+  const SettleRun& settle = run.settle;
+  const bool is_kept_on_purpose = settle.role == MessageRole::held ||
+                                  (settle.role == MessageRole::letter && is_get(settle.consumer));
+  if (connection_.login().of_link || is_kept_on_purpose) return;
+  auto& clocks = holders_[settle.consumer].clocks;
   const SteadyTime now = connection_.shard().steady_now();
-  for (uint64_t tag = first_tag; tag < first_tag + count; ++tag) {
-    if (!overdue_.contains(tag))  // A rollback also brings overdue tags back.
-      clocks.emplace_hint(clocks.end(), tag, Countdown{now, now, deadline_ms});
+  const Countdown fresh{now, now, deadline_ms};
+  for (uint64_t tag = run.first_tag; tag < run.end_tag(); ++tag) {
+    if (overdue_.contains(tag)) continue;
+    Countdown& clock = clocks.emplace_hint(clocks.end(), tag, fresh)->second;
+    clock.deadline_ms = std::min(clock.deadline_ms, deadline_ms);
   }
   if (!timer_.scheduled()) timer_.schedule_in(kDeadlineCheckMs);
 }

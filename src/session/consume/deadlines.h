@@ -23,8 +23,10 @@ class Deadlines {
   Deadlines(ConnectionImpl& connection, Channel& channel, const Unacked& unacked)
       : connection_(connection), channel_(channel), unacked_(unacked) {}
 
-  /// Starts the clocks of `count` deliveries. A get has the consumer 0.
-  void watch(ConsumerId consumer, uint64_t first_tag, uint64_t count, uint32_t deadline_ms);
+  /// Applies the present deadlines of the queues to the deliveries that are out.
+  static void review(ConnectionImpl& connection);
+  /// Starts the clocks of these deliveries. Those that run already can only get a shorter deadline.
+  void watch(const UnackedRun& run, uint32_t deadline_ms);
   /// `run` holds the tag. Returns false if the delivery is overdue already.
   bool extend(const UnackedRun& run, uint64_t tag, uint32_t extension_ms);
   /// The client has settled these deliveries, perhaps in a transaction that is still open.

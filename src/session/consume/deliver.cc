@@ -37,6 +37,7 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   const SteadyTime now = connection_.shard().steady_now();
   // A shovel must not lend its owner's rights to what it carries. A webhook needs no note.
   const bool with_note = connection_.login().of_link && !consumer.identifies;
+  const bool awaits_replies = connection_.awaits_replies_in(consumer.queue.handle->identity);
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
@@ -47,7 +48,7 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     consumer.frames.append(out, tag, d.redelivered, route, connection_.fit_into_frame(header),
                            d.record.body.bytes(), frame_max);
     send_if_in_file(d.record.body, tag);
-    const SettleRun one{Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()};
+    const SettleRun one = d.to_settle(consumer.id, awaits_replies);
     if (consumer.no_ack) {
       connection_.settle_when_sent(consumer.queue, one);
     } else {
@@ -56,12 +57,9 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   }
   connection_.placement().note_use(consumer.queue.handle->shard(), std::ssize(batch));
   (consumer.no_ack ? delivered_no_ack_ : delivered_) += batch.size();
-  if (!consumer.no_ack &&
-      consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed)) {
-    unacked_.count_retriable(batch.size());
-    watch_deadlines(consumer.queue, consumer.id, delivery_tag_ + 1 - batch.size(), batch.size());
-  }
   if (!consumer.no_ack) {
+    if (consumer.queue.handle->figures().retry_enabled.load(std::memory_order_relaxed))
+      unacked_.count_retriable(batch.size());
     shared_prefetch_->add(batch.size());
     watch_rejections(consumer.queue);
   }
@@ -130,10 +128,8 @@ void ConnectionImpl::on_deliver(ConsumerId id, std::span<const Delivery> batch) 
 /// not use up its attempts on one such consumer after the other.
 void ConnectionImpl::refuse_deliveries(Consumer& consumer, std::span<const Delivery> batch) {
   if (!std::exchange(consumer.paused, true)) consumer.queue.handle->set_paused(consumer.id, true);
-  for (const Delivery& d : batch) {
-    queues_.settle(consumer.queue, Outcome::not_delivered,
-                   {Run{d.position, 1}, d.lane, d.counter, consumer.id, d.record.body.size()});
-  }
+  for (const Delivery& d : batch)
+    queues_.settle(consumer.queue, Outcome::not_delivered, d.to_settle(consumer.id));
 }
 
 void ConnectionImpl::settle_when_sent(QueueRef& queue, const SettleRun& one) {

@@ -60,6 +60,11 @@ ReplyConsumer::ReplyConsumer(std::string consumer_tag, uint16_t channel, const R
 
 ReplyConsumer::~ReplyConsumer() { list.remove_reply_consumer(address.key()); }
 
+bool ConnectionList::is_former_reply_address(std::string_view name) const {
+  ReplyAddress address;
+  return ReplyAddress::parse(name, address) && !has_reply_consumer(address.key());
+}
+
 void Channel::consume_replies(const method::BasicConsume& m, std::string_view name,
                               std::string tag) {
   if (!m.no_ack) {

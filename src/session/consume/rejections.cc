@@ -39,10 +39,8 @@ bool Rejections::needed_for(const QueueFigures& queue, const ConnectionImpl& con
 }
 
 bool Rejections::is_final(const UnackedRun& run) const {
-  const QueueHandle& queue = *run.queue->handle;
-  return (run.settle.consumer == ConsumerId{} &&
-          queue.figures().shows_dead_letters.load(std::memory_order_relaxed)) ||
-         connection_.vhost().keeps_own_retry_loop(queue.identity.name);
+  return (run.settle.consumer == ConsumerId{} && run.settle.role != MessageRole::job) ||
+         connection_.vhost().keeps_own_retry_loop(run.queue->handle->identity.name);
 }
 
 bool Rejections::take_method(uint32_t method, ByteSpan payload) {

@@ -5,6 +5,7 @@ namespace tarry {
 
 void Channel::hold(const UnackedRun& one) {
   if (unacked_.push(one)) ++one.queue->uses;
+  watch_deadlines(one);
   if (consumer_timeouts_ ||
       one.queue->handle->figures().consumer_timeout_ms.load(std::memory_order_relaxed) != 0) {
     connection_.watch_timeouts(*this, one);

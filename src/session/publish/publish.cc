@@ -131,6 +131,7 @@ Channel::Fate Channel::publish(PublishRequest& request, bool mandatory,
     const Fate fate = route_and_publish(request, mandatory, *PropertiesView::parse(request.header));
     return fate == Fate::sent_by_cache ? Fate::sent : fate;
   }
+  if (view.reply_to) connection_.note_reply_to(*view.reply_to);
   return route_and_publish(request, mandatory, view);
 }
 

@@ -268,7 +268,7 @@ void Channel::on(const method::TxRollback&) {
       // No clock has watched these deliveries while they were settled.
       const UnackedRun& run = left.back().run;
       connection_.watch_timeouts(*this, run);
-      watch_deadlines(*run.queue, run.settle.consumer, run.first_tag, run.count());
+      watch_deadlines(run);
       unacked_.put_back(run);
     }
     connection_.touch(*this);

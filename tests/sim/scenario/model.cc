@@ -217,7 +217,7 @@ bool Model::apply(const Event& event) {
     update_gates(queue);
   }
   if (before) note_unwritten(*before);
-  store_counters();
+  forget_uncounted();
   return round_ == catalog_->explained_round || can_reach_figures();
 }
 

@@ -168,7 +168,7 @@ class Model {
   }
   void keep_backlogs();
   void promise_backlogs();
-  void store_counters();
+  void forget_uncounted();
 
   // model_flow.cc: groups, order, rates, breakers, suspects and pauses
   bool has_effect(Option option, const Step& flow, int queue, bool has_retries) const;

@@ -313,7 +313,6 @@ void Model::settle(Copy& copy) {
   if (verdict == Verdict::ack) note_sync(copy, true);
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;
   note_delivery(copy);
-  const bool was_retry = copy.due != 0;
   copy.due = copy.period = copy.admitted = 0;
   if (settlement.error != 0) copy.error = settlement.error;
   if (verdict == Verdict::discard || verdict == Verdict::permanent) return give_up(copy, kRejected);
@@ -322,7 +321,7 @@ void Model::settle(Copy& copy) {
     if (fails && halts(queue) && is_retry_change_under_way()) copy.period = delay;
     return give_up(copy, kDeliveryLimit);
   }
-  if (counts(queue) || was_retry) copy.stored_counter = copy.counter;
+  if (counts(queue)) copy.stored_counter = copy.counter;
   if (!fails) return note_sync(copy, false);
   copy.stored_counter = copy.counter;
   copy.place = Place::waiting;

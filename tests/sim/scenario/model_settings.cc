@@ -144,16 +144,15 @@ void Model::promise_backlogs() {
   }
 }
 
-/// A queue that has begun to count stores the counters that it had only in memory. No answer waits
-/// for that, but a delivery that shows such a counter does.
-void Model::store_counters() {
+/// A queue that has begun to count forgets the requeues that did not count (retry-spec 44).
+void Model::forget_uncounted() {
   for (Copy& copy : copies_) {
-    copy.was_uncounted |= copy.counter > 0 && alive(copy) && !counts(copy.queue);
-    if (copy.counter == copy.stored_counter || copy.place != Place::ready || !alive(copy) ||
-        !counts(copy.queue))
-      continue;
-    allow_version(copy.lineage);
-    copy.stored_counter = copy.counter;
+    if (!alive(copy)) continue;
+    copy.was_uncounted |= copy.counter > 0 && !counts(copy.queue);
+    const bool is_at_hand =
+        copy.place == Place::ready || copy.place == Place::out || copy.place == Place::settling;
+    if (copy.counter == copy.stored_counter || !is_at_hand || !counts(copy.queue)) continue;
+    copy.counter = copy.last_shown = copy.stored_counter;
   }
 }
 

@@ -158,14 +158,15 @@ TEST_F(HeldReturns, ARaisedTtlFindsAllOfThem) {
   wait_until([&] { return letters_->letters.size() == 600; });
 }
 
-TEST_F(HeldReturns, ALaterDeliveryLimitStoresTheirCounters) {
+TEST_F(HeldReturns, ALaterDeliveryLimitCountsFrom0) {
   apply();
   nack(deliver_all("a1 a2 a3"));
   nack(gets(1));
   settings_.delivery_limit = 5;
   apply();
+  EXPECT_EQ(gets(), "a1/0 a2/0 a3/0");
   crash();
-  EXPECT_EQ(gets(), "a1/2 a2/1 a3/1");
+  EXPECT_EQ(gets(), "a1/0 a2/0 a3/0");
 }
 
 }  // namespace

@@ -20,35 +20,47 @@ class RetrySwitch : public QueueWorld {
   }
 };
 
-TEST_F(RetrySwitch, Rule44_ACounterFromBeforeIsNotShownUntilItIsDurable) {
+TEST_F(RetrySwitch, Rule44_EarlierRequeuesDoNotCount) {
   declare();
   publish({"a"});
-  settle(Outcome::nack_requeue, {take()});
-  retry_queue(100);
-  on_shard([&] {
-    queue_->apply(settings_);
-    sink_.after_deliver = [this, stored = queues_->store().ticket()](ConsumerId) {
-      EXPECT_TRUE(queues_->store().passed(stored));
-    };
-    queue_->consume(consumer(1), ++token_);
-  });
-  ASSERT_EQ(sink_.deliveries.size(), 1u);
-  EXPECT_EQ(sink_.deliveries[0].counter, 1u);
+  for (int i = 0; i < 30; ++i) settle(Outcome::nack_requeue, {take()});
+  turn_on();
+  settle(Outcome::not_delivered, {take()});
+  const Got first = take();
+  EXPECT_EQ(first.counter, 0u);
+  EXPECT_TRUE(first.redelivered);
   crash();
+  settle(Outcome::nack_requeue, {take()});
+  advance(100);
   EXPECT_EQ(take().counter, 1u);
 }
 
-TEST_F(RetrySwitch, Rule44_TheCounterOfADeliveryThatIsPutBackLaterIsStoredToo) {
+TEST_F(RetrySwitch, Rule44_NorDoThoseOfADeliveryThatIsOut) {
+  declare();
+  publish({"a"});
+  publish({"b"});
+  for (int i = 0; i < 30; ++i) settle(Outcome::nack_requeue, {take(), take()});
+  const Got failing = take(), undone = take();
+  turn_on();
+  settle(Outcome::nack_requeue, {failing});
+  settle(Outcome::not_delivered, {undone});
+  EXPECT_EQ(take().counter, 0u);
+  advance(100);
+  EXPECT_EQ(take().counter, 1u);
+}
+
+TEST_F(RetrySwitch, Rule44_WhatHasCountedUnderAnEarlierLimitStays) {
+  retry_queue(100);
   declare();
   publish({"a"});
   settle(Outcome::nack_requeue, {take()});
-  settle(Outcome::nack_requeue, {take()});
-  const Got out = take();
+  advance(100);
+  on_shard([&] { queue_->apply({}); });
+  for (int i = 0; i < 5; ++i) settle(Outcome::nack_requeue, {take()});
   turn_on();
-  settle(Outcome::not_delivered, {out});
-  EXPECT_EQ(take().counter, 2u);
+  EXPECT_EQ(take().counter, 1u);
   crash();
-  EXPECT_EQ(take().counter, 2u);
+  EXPECT_EQ(take().counter, 1u);
 }
 
 TEST_F(RetrySwitch, Rule44_SettingsThatArriveAfterNewerOnesAreIgnored) {

@@ -92,7 +92,7 @@ TEST_F(JobDeadlines, J21_SettlingALaterDeliveryRestartsOnlyThoseBehindIt) {
   EXPECT_EQ(after_s(9), "c");
 }
 
-TEST_F(JobDeadlines, J21_AChangeAppliesToLaterDeliveriesAndNoneOvertakes) {
+TEST_F(JobDeadlines, J21_NoDeliveryWithAShorterDeadlineOvertakes) {
   send(1);
   queue().figures.job_deadline_ms = 1'000;
   send(1);

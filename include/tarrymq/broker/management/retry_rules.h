@@ -47,15 +47,11 @@ struct ProtectRequest {
 /// The rule that `protect` would write, and its effect.
 struct Protection {
   enum class Degree : uint8_t { none, partial, full };
-  static constexpr const char* kOwnTarget = "the rule's dead-letter queue";  // in `left_out`
-  static constexpr const char* kStream = "a stream";
-  static constexpr const char* kExcepted = "in the rule's list except";
   RetryRuleInfo rule;
   std::optional<RetryRuleInfo> before;
   std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
   std::map<std::string, Degree> queues;
   std::map<std::string, NamedQueues> left_out, warnings;  // by the reason and by the sentence
-  NamedQueues standing_by;  // They are covered, but have no consumer and seem to be no work queues.
   SettingLosses losses;
 
   void warn(const std::string& queue, const std::string& sentence) {

@@ -99,7 +99,7 @@ function Edit({ close, vhost, rule }) {
         <div class="row">
           <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
           <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO}
-            hint="work queues are all but reply, control, wait and dead-letter queues; a rule from protect covers all durable ones" />
+            hint="work queues leaves out those that are named like reply, control, wait or dead-letter queues; a rule from protect still covers all durable ones" />
         </div>
         <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
         <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${has.retries} onChange=${(retries) => change_has({ retries })} />
