@@ -53,7 +53,7 @@ void Crashes::begin_loss(const Loss& loss, std::span<const SettleRun> runs) {
   most_ = std::max(most_, most);
 }
 
-Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get) {
+Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get, bool in_outage) {
   Row row = row_of(message);
   Verdict verdict;
   if (is_crash(row, by_get)) {
@@ -71,7 +71,7 @@ Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get) {
     to_wait_ -= is_chosen;
     verdict.stands_for_crash = row.crashes == most_ && !std::exchange(has_spokesman_, true);
     verdict.counts = row.crashes >= kBlamedCrashes && before.uncleared == 1;
-    if (is_chosen && !verdict.counts && row.crashes >= kBlamedCrashes) {
+    if (is_chosen && !verdict.counts && row.crashes >= kBlamedCrashes && !in_outage) {
       // The earlier waits were too short for the others to finish.
       const uint64_t work_ms = std::min(lost_ms_ - loss_.busy_since_ms, kLostWorkMsMax);
       const uint64_t more = row.doublings + (with_most_ == 1 ? 2U : 1U);

@@ -36,7 +36,7 @@ class Crashes {
 
   /// Call this first, and then note_lost() for each message of the runs, the oldest first.
   void begin_loss(const Loss& loss, std::span<const SettleRun> runs);
-  Verdict note_lost(uint64_t message, bool by_get);
+  Verdict note_lost(uint64_t message, bool by_get, bool in_outage);
   /// `is_cleared` says that a worker has survived it.
   void forget(uint64_t message, bool is_cleared);
   /// Forgets the message if it has ended in any way.

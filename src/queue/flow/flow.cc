@@ -385,19 +385,20 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
                           Ending ending, std::string_view error) {
   const uint64_t message = message_id(lane, position);
   Workers::Worker* worker = holder_of(consumer, lane, position);
-  if (worker) workers_.note_end(*worker, message, consumer == ConsumerId{}, ending);
+  const bool by_get = consumer == ConsumerId{};
+  if (worker) workers_.note_end(*worker, message, by_get, ending);
   if (worker && ending.success) workers_.note_successes(*worker, 1);
   const bool rested = worker && worker->rests();
   Return how{.delayed = ending.failure};
   Ending of_worker = ending;
   if (ending.lost && settings().isolate_suspects) {
     const auto verdict = rested ? Crashes::Verdict{!ending.orderly}
-                                : crashes_.note_lost(message, consumer == ConsumerId{});
+                                : crashes_.note_lost(message, by_get, breaker_.is_open());
     how = {!verdict.counts, verdict.counts || (ending.failure && !ending.orderly), false,
            verdict.wait_ms};
     of_worker.failure = verdict.counts || verdict.stands_for_crash;
+    ending.lost = !verdict.counts;  // A blamed crash is a failure like any other.
     // In a streak, each worker that exits may have different messages.
-    ending.lost = !verdict.counts;
     ending.failure = of_worker.failure && (how.delayed || verdict.wait_ms > 0 || !failed_.empty());
     ending.at_limit = of_worker.at_limit = ending.at_limit && verdict.counts;
   } else if (ending.by_consumer && !rested) {

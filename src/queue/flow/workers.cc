@@ -63,7 +63,8 @@ void Workers::survey() {
   });
   std::erase_if(hosts_, [&](const auto& one) {
     const Party& host = *one.second;
-    return one.second.use_count() == 1 && (host.in_a_row == 0 || host.seen_ms + kHostAwayMs < now_ms);
+    const bool is_of_interest = host.in_a_row > 0 && now_ms <= host.seen_ms + kHostAwayMs;
+    return one.second.use_count() == 1 && !is_of_interest;
   });
   survey_at_ = 2 * workers_.size() + consumers_.count() + 16;
 }
@@ -100,7 +101,7 @@ void Workers::note_successes(Worker& worker, uint64_t count) {
   for (Party* party : {static_cast<Party*>(&worker), worker.host.get()}) {
     if (party->breaker.is_open()) review_ms_ = 0;
     party->breaker.note_successes(settings(), std::exchange(party->failures, 0), count);
-    party->in_a_row = 0;
+    party->in_a_row = party->jobs = 0;
   }
 }
 
@@ -123,6 +124,7 @@ bool Workers::note_failure(Worker& worker, uint64_t message, const Ending& endin
   const bool counts_for_host = worker.failures + 1 < std::max(settings().breaker_failures, 2U);
   for (Party* party : {&host, static_cast<Party*>(&worker)}) {
     const bool is_same = std::exchange(party->last_failed, message) == message;
+    party->jobs += !is_same;
     const bool may_be_job = (++party->in_a_row > 1 && is_same) || ending.retried;
     if ((is_spared || !may_be_job) && (party != &host || counts_for_host || host.breaker.is_open()))
       count_failure(*party);
@@ -196,6 +198,7 @@ void Workers::review() {
   failing_.clear();
   const auto name = [this](const Party& party) {
     if (party.breaker.probes() >= kProbesOfProof && succeeded_ms_ >= party.breaker.opened_ms() &&
+        party.jobs >= settings().breaker_failures &&
         party.failures >= party.breaker.threshold(settings()) + kProbesOfProof)
       failing_.insert(party.name);
   };

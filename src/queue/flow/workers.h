@@ -25,6 +25,7 @@ class Workers {
     uint64_t probed_in = 0;  // the review that last let one of its consumers take a probe
     uint32_t failures = 0;   // that count toward its streak
     uint32_t in_a_row = 0;   // failures of any sort
+    uint32_t jobs = 0;       // those of them whose message differed from the previous one
   };
   struct Worker : Party {
     ConnectionId connection;
