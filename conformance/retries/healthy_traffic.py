@@ -1,8 +1,7 @@
-"""Checks that `protect` changes nothing for clients until a message fails.
+"""Checks that `protect` changes nothing for clients until a message fails, which no look or single kill makes it do.
 
 Run it with `tools/test conformance/retries/healthy_traffic.py`. TARRY_TEST_SEED and TARRY_TEST_PROGRAMS choose the
-random
-programs, of which docs/internals/comparison.md says more.
+random programs, of which docs/internals/comparison.md says more.
 """
 import pika
 import pytest
@@ -16,7 +15,8 @@ pytestmark = pytest.mark.clients
 
 def differences(option, first, count, patience_s=DEADLINE_S / 2):
     with started("tarrymq") as plain, started(f"tarrymq + protect '.*' {option}") as protected:
-        plan = campaign.Plan(plain, protected, ["failures"], patience_s, shrink_s=0, looks=3, kinds=True)
+        plan = campaign.Plan(plain, protected, ["failures"], patience_s, shrink_s=0, looks=3, kinds=True,
+                             having=["interruptions"])
         with plan.referee() as referee:
             for seed in range(first, first + count):
                 if finding := campaign.play_seed(plan, referee, seed).finding:

@@ -122,6 +122,19 @@ def kills_its_worker(rig: Rig) -> None:
     rig.require(len(attempts) > rig.limit, f"the bad job had only the attempts {attempts}")
 
 
+def broken_worker(rig: Rig) -> None:
+    """One of three workers fails each job at once, so it is always the first to have room for another."""
+    def is_named() -> bool:
+        rig.send(60)
+        rig.finish()
+        return not rig.protected or any(item["kind"] == "worker" and rig.broker.host in item["text"]
+                                        for item in rig.broker.api("attention")["items"])
+    rig.protect(limit=2)
+    rig.start(workers=3)
+    rig.answer = lambda call: "down" if call.worker is rig.workers[0] else "ok" if call.age_s() > 0.05 else None
+    rig.until(is_named, "the overview names the broken worker")
+
+
 def slow_crash(rig: Rig) -> None:
     """A job kills its whole worker after 7 s, as if it had filled the memory, while short jobs keep coming."""
     def crash(call: Call) -> None:
@@ -198,7 +211,7 @@ def priorities(rig: Rig) -> None:
 
 
 COLUMNS: tuple[Callable[[Rig], None], ...] = (
-    total_outage, partial_outage, deployments, always_fails, kills_its_worker, slow_crash, hangs, flood,
+    total_outage, partial_outage, deployments, always_fails, kills_its_worker, broken_worker, slow_crash, hangs, flood,
     broker_killed, exits_in_outage, order, priorities)
 
 

@@ -10,21 +10,28 @@ from typing import Collection, Iterator, Sequence
 
 from harness.process import end_with_parent
 
-from . import recording, rules
+from . import interruptions, recording, rules
 from .draw import draw
 from .known import KNOWN, Known
 from .programs import PROGRAMS
 from .referee import PATIENCE_S, Outcome, Referee
 from .setups import SetUp
 from .shrink import shrink
-from .steps import Step, as_text
+from .steps import Commit, Step, as_text
 
 BATCH = 10
-# A refusal closes the channel, and what that held returns to its queues although the program has drawn no failure.
-ACCIDENT = Known("accidental-failure", [], ends=lambda now: (
-    all(player.effects.requeued for player in now.players) or rules.has_failed_to_commit_settlements(now)))
-# It depends on the shard of the queue, which any further queue changes, such as that for a rule's dead letters.
-LAST_PLACE = Known("last-place", [], explains=rules.is_race_for_last_place)
+# These apply to programs without failures, by which a broker is compared with and without `protect`.
+WITHOUT_FAILURES = [
+    Known("no-progress", [], leaves_out=interruptions.closes_without_progress),
+    Known("second-crash", [], leaves_out=interruptions.kills_again, ends=interruptions.has_crashed_again),
+    Known("counted-return", [], normalises=interruptions.drop_counts, leaves_out=interruptions.spends_limit,
+          ends=interruptions.has_spent_limit),
+    # It depends on the shard of the queue, which any further queue changes, such as that for a rule's dead letters.
+    Known("last-place", [], explains=rules.is_race_for_last_place),
+]
+# TarryMQ gives nothing back to a channel that is closing, so only a refused commit has this race.
+REFUSED = Known("closing", [], explains=lambda now, _: (
+    isinstance(now.step, Commit) and rules.has_lost_channel_that_is_fed(now)))
 
 
 @dataclasses.dataclass(frozen=True)
@@ -49,7 +56,9 @@ class Plan:
     def referee(self) -> Referee:
         referee = (recording.Recorder if self.records else Referee)(self.first, self.second, looks=self.looks)
         if "failures" in self.without:
-            referee.known += [ACCIDENT, LAST_PLACE]
+            if not any(observer.is_rabbitmq for observer in referee.observers):
+                referee.known = [REFUSED if one.name == REFUSED.name else one for one in referee.known]
+            referee.known += WITHOUT_FAILURES
         return referee
 
 
@@ -116,9 +125,15 @@ def summary(results: Sequence[Result]) -> str:
     outcomes = [result.outcome for result in results]
     failed = sum(bool(result.finding) for result in results)
     drawn = sum("delayed-retry-type" in as_text(one.played) for one in outcomes)
+    early = [one for one in outcomes if one.ended_by]
+    played = (type(step).__name__ for one in outcomes for step in one.played if isinstance(step, interruptions.STEPS))
+    at_interruptions = (one.ended_by for one in early if isinstance(one.played[-1], interruptions.STEPS))
     return (f"{len(results) - failed} seeds passed and {failed} failed, with {sum(len(one.played) for one in outcomes)}"
             f" steps and {sum(one.deliveries for one in outcomes)} deliveries.\n"
             f"{drawn} programs had retries. In {sum(one.delayed > 0 for one in outcomes)} of them a message was"
             f" delayed, {sum(one.delayed for one in outcomes)} times in all.\n"
-            f"Programs that a known difference has ended: {listed(one.ended_by for one in outcomes)}\n"
+            f"Looks, closes and kills: {listed(played)}\n"
+            f"Steps that returned messages: {listed(name for one in outcomes for name in one.returns)}\n"
+            f"{len(early)} programs ended early at a known difference: {listed(one.ended_by for one in early)}\n"
+            f"Those that ended at a look, a close or a kill: {listed(at_interruptions)}\n"
             f"Steps that were left out: {listed(name for one in outcomes for name in one.left_out)}")

@@ -50,14 +50,15 @@ def test_a_set_up_that_cannot_start_is_no_pass(set_up, complaint):
 
 def test_a_program_survives_its_text():
     for seed in range(50):
-        assert steps.from_text(steps.as_text(draw(seed))) == draw(seed)
+        program = draw(seed, having=["interruptions"] * (seed % 2))
+        assert steps.from_text(steps.as_text(program)) == program
     for line in ("Queue()", "Queues('q0')", "Queue(print(1))", "q0", "Queue('q0'"):
         with pytest.raises(ValueError, match="this is no step"):
             steps.from_text(line)
 
 
 def test_every_step_and_argument_is_drawn():
-    text = "".join(steps.as_text(draw(seed)) for seed in range(100))
+    text = "".join(steps.as_text(draw(seed, having=["interruptions"] * (seed % 2))) for seed in range(200))
     words = [*(kind + "(" for kind in steps.KINDS), "shared=True", "'x-max-length': 0", "'x-max-length-bytes': 0",
              "'drop-head'", "'reject-publish'", "'reject-publish-dlx'", "'x-message-ttl': 0", "expiration='0'",
              "x-max-priority", "x-dead-letter-routing-key", "'CC'", "'BCC'", "'tx'", "'confirm'", "count=8",
@@ -70,6 +71,24 @@ def test_every_step_and_argument_is_drawn():
 def test_a_program_without_failures_gives_nothing_back():
     text = "".join(steps.as_text(draw(seed, ["failures"])) for seed in range(100))
     assert "Settle('ack'" in text and not re.search(r"'nack'|'reject'|Recover|Close", text)
+
+
+def test_interruptions_have_one_kill_at_most_and_no_rejection():
+    texts = [steps.as_text(draw(seed, ["failures"], having=["interruptions"])) for seed in range(100)]
+    assert {text.count("Kill(") for text in texts} == {0, 1}
+    assert not re.search(r"'nack'|'reject'|Recover", "".join(texts))
+
+
+@pytest.mark.parametrize("crashes, verdict", [
+    ("Kill(); Get('q0'); Close(); Get('q0'); Disconnect(); Peek('q0')", "10 steps."),
+    ("Purge('q1'); Get('q0'); Close()", "7 steps."),
+    ("Purge('q1'); Get('q0'); Kill()", "6 steps. Known differences: second-crash."),
+    ("Kill(); Get('q0'); Purge('q1')", "6 steps. Known differences: second-crash.")])
+def test_only_a_second_crash_keeps_a_program_from_going_on(crashes, verdict):
+    """The purge of a queue that does not exist closes the channel."""
+    text = f"Queue('q0'); Publish('q0', 'a'); Get('q0'); {crashes}; Drain('q0')"
+    status, output = compare(PLAIN, PLAIN, "--program=-", "--patience=60", "--without=failures", text=text)
+    assert status == 0 and output.endswith(f"They agree on {verdict}\n"), output
 
 
 def test_the_manual_lists_each_known_difference():

@@ -1,10 +1,12 @@
 """The harness's raw client, with events that name their channel and messages that show all that a program sets."""
+import contextlib
 import dataclasses
+import socket
 import struct
 from typing import Any
 
 from harness import DEADLINE_S
-from harness.wire import Delivery, Returned, Wire, short, table, untable
+from harness.wire import Delivery, Gone, Returned, Wire, short, table, untable
 
 from .steps import Table
 
@@ -78,6 +80,13 @@ class Connection(Wire):
         for kind, payload in ((2, struct.pack(">HHQ", 60, 0, len(body)) + encode_properties(properties)), (3, body)):
             if payload:
                 self.out += struct.pack(">BHI", kind, channel, len(payload)) + payload + b"\xce"
+
+    def drop(self) -> None:
+        """The broker sees the end of a killed process. Only one direction is shut, to learn when it has noticed."""
+        self.s.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(Gone):
+            while True:
+                self.events()
 
     def events(self) -> list[tuple[int, Any, Table]]:
         """Waits for at least one."""

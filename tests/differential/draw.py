@@ -7,19 +7,21 @@ import dataclasses
 import random
 from typing import Callable, Collection
 
-from .steps import (CHANNELS, EXCHANGES, QUEUES, Bind, Cancel, Close, Commit, Consume, Delete, Drain, Exchange, Get,
-                    Policy, Prefetch, Publish, Purge, Queue, Recover, Rollback, Select, Settle, Step, Table)
+from .steps import (CHANNELS, EXCHANGES, QUEUES, TOOL_CHANNEL, Bind, Cancel, Close, Commit, Consume, Delete, Disconnect,
+                    Drain, Exchange, Get, Kill, Look, Peek, Policy, Prefetch, Publish, Purge, Queue, Recover, Rollback,
+                    Select, Settle, Step, Table, connection_of)
 
 # The share of the programs that have each feature
 FEATURES = {
     "prefetch": 0.7, "channel-prefetch": 0.35, "limits": 0.5, "ttl": 0.35, "priorities": 0.3, "dead-letters": 0.5,
     "cc": 0.35, "transactions": 0.3, "confirms": 0.5, "bursts": 0.5, "single-active": 0.25, "rivals": 0.4,
     "quorum": 0.3, "routing": 0.4, "deletions": 0.2,
-    "failures": 0.85,   # Without it, every delivery is acknowledged, and none returns to its queue.
+    "failures": 0.85,   # Without it, no delivery is rejected or recovered.
     "retries": 0.25, "policies": 0.6,
+    "interruptions": 0,   # It is drawn only on request, because no rule knows what RabbitMQ does after a kill.
 }
 # A feature is off without those that it needs. Retries turn quorum queues on.
-NEEDS = {"retries": {"quorum", "failures"}, "policies": {"quorum", "failures"}}
+NEEDS = {"retries": {"quorum", "failures"}, "policies": {"quorum", "failures"}, "interruptions": set()}
 KEYS = ("red", "green", "red.green", "red.green.blue", "red..blue", "")
 PATTERNS = ("#", "*", "red.*", "red.#", "#.blue", "*.*", "*.green.#", "#.*.#")
 LENGTH = 40
@@ -35,7 +37,7 @@ class Author:
     def __init__(self, seed: int, without: Collection[str], kinds: bool, having: Collection[str]) -> None:
         self.kinds = kinds
         self.dice = random.Random(seed)
-        # Those of quorum queues have dice of their own, so that a change to them leaves other programs as they are.
+        # Those in NEEDS have dice of their own, so that a change to them leaves other programs as they are.
         other_dice = random.Random(f"quorum {seed}")
         features = {name for name, share in FEATURES.items()
                     if (other_dice if name in NEEDS else self.dice).random() < share}.union(having)
@@ -224,6 +226,37 @@ class Author:
             return [Close(channel=channel), *self.open(channel)]
         return [Cancel(self.dice.randrange(3), channel=channel)]
 
+    def look(self) -> list[Step]:
+        """A tool looks at a queue, often several times in a row."""
+        queue, steps = self.any_queue(), self.publish()
+        for _ in range(self.dice.choice((1, 1, 2, 6))):
+            steps += [Peek(queue, self.dice.choice((1, 2, 100)), channel=TOOL_CHANNEL)] if self.chance(0.25) else [
+                Look(queue, self.dice.choice((0, 0, 1, 2)), channel=TOOL_CHANNEL),
+                self.dice.choice((Close, Disconnect))(channel=TOOL_CHANNEL)]
+        return steps
+
+    def restart(self) -> list[Step]:
+        """A worker with a backlog is killed, or stops after a job. Another one takes its place."""
+        queue, channel, name = self.any_queue(), self.any_reader(), f"{len(self.program):02}"
+        self.readers.append(channel)
+        commit = [Commit(channel=channel)] * (self.modes[channel] == "tx")
+        steps = [Publish(queue, "m" + name, count=self.dice.randint(2, 5), size=BLOCK * self.is_heavy, channel=channel,
+                         kind="add" * self.kinds), *commit]
+        if queue not in self.consumed:
+            steps.append(Consume(queue, "c" + name, channel=channel))
+        may_kill = not any(isinstance(step, Kill) for step in self.program)
+        end = Kill if may_kill and self.chance(0.4) else self.dice.choice((Close, Disconnect))
+        if end is not Kill or self.chance(0.5):
+            steps += [Settle("ack", self.dice.randrange(4), channel=channel), *commit]
+        if end is not Kill and self.chance(0.4):
+            steps.append(Cancel(self.dice.randrange(3), channel=channel))
+        steps.append(end(channel=channel))
+        for one in self.channels:
+            if one == channel or end is not Close and connection_of(one) == connection_of(channel):
+                steps += self.open(one)
+        self.consumed = {queue} if self.chance(0.6) else set()
+        return steps + [Consume(queue, "d" + name, channel=channel) for queue in self.consumed]
+
     def rearrange(self) -> list[Step]:
         earlier = self.dice.choice([step for step in self.program if isinstance(step, (Queue, Exchange, Bind))])
         if isinstance(earlier, Bind):
@@ -250,10 +283,13 @@ class Author:
             self.policy: 6 * ("policies" in self.features)}
         if "retries" in self.features:   # A message must come and go several times for its counts to matter.
             weights |= {self.settle: 48, self.get: 10, self.fail: 9}
-        end = len(self.program) + LENGTH * (3 if "retries" in self.features else 2) // 2
+        if "interruptions" in self.features:
+            weights |= {self.look: 9, self.restart: 9}
+        end = len(self.program) + LENGTH * (
+            4 if "interruptions" in self.features else 3 if "retries" in self.features else 2) // 2
         while len(self.program) < end:
             self.program += self.dice.choices(list(weights), list(weights.values()))[0]()
-        if "failures" in self.features:
+        if self.features & {"failures", "interruptions"}:
             self.program += [Close(channel=channel) for channel in self.channels]
         self.program += map(Drain, self.queues)
         # Only a purge tells how many messages still wait.

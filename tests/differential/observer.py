@@ -81,17 +81,23 @@ class Observer:
             self.connection.nack(CLOCK_CHANNEL, self.tick)
             self.tick = next_tick()
 
+    def http(self) -> Http:
+        address = self.address
+        check(address.http, "this step needs the broker's HTTP port, so add ?http=PORT to its URL")
+        return Http(address.http, f"{address.user}:{address.password}", address.host)
+
+    def peek(self, queue: str, count: int) -> list[Table]:
+        return list(self.http().api(f"queues/{quote(self.address.vhost)}/{queue}/get",
+                                    {"count": count, "ackmode": "ack_requeue_true", "encoding": "auto"}))
+
     def set_policy(self, queue: str, definition: Table, operator: bool) -> bool:
         """Returns whether the broker accepts it. Both brokers answer only when the queue has the new settings."""
-        address = self.address
-        check(address.http, "a policy needs the broker's HTTP port, so add ?http=PORT to its URL")
-        path = f"/api/{'operator-' * operator}policies/{quote(address.vhost)}/{queue}"
+        path = f"/api/{'operator-' * operator}policies/{quote(self.address.vhost)}/{queue}"
         # Retry keys have no effect on a classic queue. With other keys beside them, RabbitMQ would ignore those too.
         kind = "queues" if all(key.startswith("delayed-retry-") for key in definition) else "quorum_queues"
         body = {"pattern": f"^{queue}$", "apply-to": kind, "definition": definition} if definition else None
         with POLICY_LOCK:
-            answer = Http(address.http, f"{address.user}:{address.password}", address.host).request(
-                "PUT" if definition else "DELETE", path, body)
+            answer = self.http().request("PUT" if definition else "DELETE", path, body)
         check(answer.status in (201, 204, 400, 404), f"{path} gives {answer.status}: {answer.text}")
         return answer.status < 300
 

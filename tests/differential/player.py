@@ -1,5 +1,6 @@
 """Plays a program on one broker, and notes what the clients see."""
 import collections
+import contextlib
 import dataclasses
 import struct
 import time
@@ -12,9 +13,10 @@ from harness.wire import Closed, Confirm, Delivery, Gone, Returned, short, table
 from . import steps
 from .connection import Connection
 from .observer import Observer
-from .steps import EXCHANGES, QUEUES, Step, Table
+from .steps import EXCHANGES, QUEUES, Step, Table, connection_of
 
 PING = (40, 10, exchange_declare("amq.direct", "direct", flags=1))
+GOODBYE = struct.pack(">H", 200) + short("") + bytes(4)
 
 
 class Source(NamedTuple):
@@ -47,6 +49,7 @@ class Channel:
     shared_prefetch: int = 0
     consumers: dict[str, steps.Consume] = dataclasses.field(default_factory=dict)
     held: dict[int, Held] = dataclasses.field(default_factory=dict)
+    has_acked: bool = False
     published: int = 0
     unconfirmed: dict[int, str] = dataclasses.field(default_factory=dict)
     # These two wait for a commit.
@@ -108,7 +111,7 @@ class Player:
         """A broker deals connections to its workers in rotation, so `swapped` gives each the other one's worker."""
         self.observer, self.prefix = observer, f"p{uuid.uuid4().hex[:12]}-"
         self.is_rabbitmq = observer.is_rabbitmq
-        self.connections = [Connection(observer.address), Connection(observer.address)][::-1 if swapped else 1]
+        self.connections = {number: Connection(observer.address) for number in ((1, 0) if swapped else (0, 1))}
         self.channels: dict[int, Channel] = {}
         self.queues: dict[str, Table] = {}   # the arguments of those that exist
         self.declared: dict[str, Step] = {}
@@ -167,7 +170,7 @@ class Player:
                 if definition:
                     self.observer.set_policy(self.named(queue), {}, operator)
         finally:
-            for connection in self.connections:
+            for connection in self.connections.values():
                 connection.close()
 
     # -- The steps
@@ -244,6 +247,20 @@ class Player:
             if step.channel in self.channels:
                 self.play_get(steps.Get(step.queue, no_ack=True, channel=step.channel), channel)
 
+    def play_look(self, step: steps.Look, channel: Channel) -> None:
+        for _ in range(step.count or self.ready.get(step.queue, 0)):
+            if step.channel in self.channels:
+                self.play_get(steps.Get(step.queue, channel=step.channel), channel)
+
+    def play_peek(self, step: steps.Peek, _: Channel) -> None:
+        for one in self.observer.peek(self.named(step.queue), step.count):
+            properties, body = dict(one["properties"] or {}), one["payload"].rstrip()
+            properties |= properties.pop("headers", {})
+            self.effects.requeued.append(Held(step.queue, body, ""))
+            self.seen[Source("get", f"from {step.queue}", step.queue)].append(self.shown({
+                "body": body, "exchange": one["exchange"], "key": one["routing_key"],
+                "redelivered": one["redelivered"], **properties}))
+
     def play_settle(self, step: steps.Settle, channel: Channel) -> None:
         covered = channel.covered_by(step)
         for tag in covered:
@@ -252,6 +269,7 @@ class Player:
             channel.settlements.append((step, covered))
         else:
             self.effects.add(step, covered)
+            channel.has_acked |= step.how == "ack"
         method, flags = {"ack": (80, int(step.multiple)), "nack": (120, step.multiple | step.requeue << 1),
                          "reject": (90, int(step.requeue))}[step.how]
         began, kept = time.monotonic(), len(channel.held)
@@ -273,6 +291,7 @@ class Player:
         self.effects.has_committed_settlements = bool(channel.settlements)
         for settlement in channel.settlements:
             self.effects.add(*settlement)
+        channel.has_acked |= bool(self.effects.acked)
         channel.publishes, channel.settlements = [], []
         self.ask(step, 90, 20, b"")
 
@@ -283,8 +302,18 @@ class Player:
         self.ask(step, 90, 30, b"")
 
     def play_close(self, step: steps.Close, _: Channel) -> None:
-        self.ask(step, 20, 40, struct.pack(">H", 200) + short("") + bytes(4))
+        self.ask(step, 20, 40, GOODBYE)
         self.forget(step.channel)
+
+    def play_disconnect(self, step: steps.Disconnect, _: Channel) -> None:
+        with contextlib.closing(self.leave(step)) as connection:
+            connection.method(0, 10, 50, GOODBYE)
+            while all(number for number, _, _ in connection.events()):
+                pass
+
+    def play_kill(self, step: steps.Kill, _: Channel) -> None:
+        with contextlib.closing(self.leave(step)) as connection:
+            connection.drop()
 
     # -- Requests and events
 
@@ -307,7 +336,20 @@ class Player:
         return value.removeprefix(self.prefix) if isinstance(value, str) else value
 
     def connection(self, channel: int) -> Connection:
-        return self.connections[(channel - 1) // 2]
+        if connection_of(channel) not in self.connections:
+            self.connections[connection_of(channel)] = Connection(self.observer.address)
+        return self.connections[connection_of(channel)]
+
+    def closed_by(self, step: Step) -> dict[int, Channel]:
+        if isinstance(step, (steps.Disconnect, steps.Kill)):
+            return {number: one for number, one in self.channels.items()
+                    if connection_of(number) == connection_of(step.channel)}
+        return {step.channel: self.channels[step.channel]} if isinstance(step, steps.Close) else {}
+
+    def leave(self, step: Step) -> Connection:
+        for number in self.closed_by(step):
+            self.forget(number)
+        return self.connections.pop(connection_of(step.channel))
 
     def forget(self, number: int) -> None:
         if channel := self.channels.pop(number, None):

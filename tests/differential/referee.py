@@ -7,7 +7,7 @@ from typing import Any, Iterator, Sequence
 
 from harness.wire import Gone
 
-from . import steps
+from . import interruptions, steps
 from .known import KNOWN, Known
 from .mismatch import Mismatch
 from .observer import Observer
@@ -26,6 +26,7 @@ class Outcome:
     played: list[Step] = dataclasses.field(default_factory=list)
     deliveries: int = 0
     delayed: int = 0   # the requeues after which a message had to wait
+    returns: list[str] = dataclasses.field(default_factory=list)   # each interruption that has returned messages
     left_out: list[str] = dataclasses.field(default_factory=list)   # the known difference for each such step
     reordered_by: set[str] = dataclasses.field(default_factory=set)
     ended_by: str = ""   # a known difference after which the brokers hold different things
@@ -45,7 +46,9 @@ def makes_sense(step: Step, players: Sequence[Player]) -> bool:
         return bool(channels[1] and channels[1].mode == "tx")
     if isinstance(step, steps.Policy) and not step.definition:
         return bool(players[1].policies.get((step.queue, step.operator)))
-    return bool(channels[1]) or not isinstance(step, (steps.Close, steps.Recover))
+    if isinstance(step, steps.Peek):
+        return step.queue in players[1].queues
+    return bool(channels[1]) or not isinstance(step, (steps.Close, steps.Disconnect, steps.Kill, steps.Recover))
 
 
 class Referee:
@@ -120,6 +123,7 @@ class Referee:
                 player.play(situation.step)
         looks, waits_for_disk = 1 if situation.is_inert() else self.looks, situation.may_wait_for_disk()
         outcome.delayed += sum(situation.delay_ms(*requeue) > 0 for requeue in second.effects.requeues())
+        outcome.returns += filter(None, [interruptions.name_of(situation)])
         alike, changed = 0, time.monotonic()
         while True:
             looked = time.monotonic()

@@ -5,8 +5,8 @@ from typing import Iterable
 from . import settings
 from .mismatch import Mismatch, bodies
 from .player import Channel, Effects, Held, Player
-from .steps import (QUEUES, Bind, Close, Commit, Delete, Exchange, Policy, Prefetch, Publish, Purge, Recover, Rollback,
-                    Select, Settle, Step, Table)
+from .steps import (QUEUES, Bind, Close, Commit, Delete, Disconnect, Exchange, Policy, Prefetch, Publish, Purge,
+                    Recover, Rollback, Select, Settle, Step, Table)
 
 LIMITS = ("x-max-length", "x-max-length-bytes")
 
@@ -32,6 +32,7 @@ class Situation:
         self.sizes: dict[str, int] = {}   # by the body
         self.priorities: set[int] = set()   # those of all publishes, as a quorum queue counts them
         self.given_back_before: set[str] = set()
+        self.crashed_before: set[tuple[str, str]] = set()   # pairs of a queue and a body
         self.orphans: set[Held] = set()   # Clients hold them, and their queues have been deleted.
         self.with_leftovers: set[str] = set()   # the queues that have been without retries while their messages waited
         self.deleted: set[str] = set()   # the names that a step has tried to delete
@@ -72,8 +73,8 @@ class Situation:
                 effects.add(*settlement)
         elif isinstance(step, Recover):
             effects.requeued += channel.held.values()
-        elif isinstance(step, Close):
-            effects.lose(channel)
+        for closed in self.ours.closed_by(step).values():
+            effects.lose(closed)
         return effects
 
     def is_over_delivery_limit(self, queue: str, count: int) -> bool:
@@ -164,6 +165,12 @@ class Situation:
         effects = self.ours.effects
         return self.given_back_before | {one.body for one in effects.requeued + effects.rejected}
 
+    def crashed(self) -> set[tuple[str, str]]:
+        """Returns the queue and the body of each message that a kill or a refusal has returned in the present step."""
+        effects = self.ours.effects
+        is_crash = effects.closed and not isinstance(self.step, (Close, Disconnect))
+        return {(one.queue, one.body) for one in effects.settled() if is_crash}
+
     def requeued_to(self) -> set[str]:
         return {one.queue for one in self.ours.effects.requeued}
 
@@ -208,6 +215,7 @@ class Situation:
     def finish_step(self, reordered: dict[str, str]) -> None:
         """A queue that drops from another order passes other messages on. An empty queue has no order."""
         self.letter_sources_before, self.given_back_before = self.letter_sources(), self.given_back()
+        self.crashed_before |= self.crashed()
         for queue in self.letter_sources_before & reordered.keys():
             if self.may_drop_requeued(queue):
                 reordered = dict.fromkeys(self.letter_reach([queue]), reordered[queue]) | reordered

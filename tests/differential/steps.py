@@ -2,6 +2,7 @@
 
 Any part of a program is a program too, because a step that makes no sense at its turn is left out. Queues are named
 q0, q1 and q2, and exchanges x0, x1 and x2. The channels 1 and 2 share a connection, and so do 3 and 4.
+Channel 5 is that of a tool, which has a connection of its own.
 """
 import ast
 import dataclasses
@@ -9,7 +10,12 @@ import json
 from typing import Any, Sequence
 
 QUEUES, EXCHANGES, CHANNELS = ("q0", "q1", "q2"), ("x0", "x1", "x2"), (1, 2, 3, 4)
+TOOL_CHANNEL = 5
 Table = dict[str, Any]
+
+
+def connection_of(channel: int) -> int:
+    return (channel - 1) // 2
 
 
 def default_of(field: dataclasses.Field[Any]) -> Any:
@@ -133,6 +139,20 @@ class Drain(Step):
 
 
 @dataclasses.dataclass(frozen=True)
+class Look(Step):
+    """Gets up to `count` messages, or else all that are ready, and keeps them."""
+    queue: str
+    count: int = 0
+
+
+@dataclasses.dataclass(frozen=True)
+class Peek(Step):
+    """Gets messages over HTTP, and has the broker put them back."""
+    queue: str
+    count: int = 1
+
+
+@dataclasses.dataclass(frozen=True)
 class Settle(Step):
     """`how` is ack, nack or reject. `pick` counts through what the channel holds, ordered by queue and body.
 
@@ -169,6 +189,16 @@ class Rollback(Step):
 @dataclasses.dataclass(frozen=True)
 class Close(Step):
     """Closes the channel. Its next step opens it again."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Disconnect(Step):
+    """Closes the channel's connection in an orderly way. Its next step opens it again."""
+
+
+@dataclasses.dataclass(frozen=True)
+class Kill(Step):
+    """Drops the socket of the channel's connection. Its next step opens it again."""
 
 
 KINDS = {kind.__name__: kind for kind in Step.__subclasses__()}
