@@ -2,6 +2,8 @@
 add_library(tarry_flags INTERFACE)
 if(CMAKE_COMPILE_WARNING_AS_ERROR)
   target_compile_options(tarry_flags INTERFACE -Wall -Wextra -Wshadow -Wnon-virtual-dtor)
+  # Debian 12's Abseil includes <ciso646>, which has a #warning.
+  target_compile_options(tarry_flags INTERFACE -Wno-cpp)
 else()
   # Looking for warnings takes a tenth of the compiler's time.
   target_compile_options(tarry_flags INTERFACE -w)
