@@ -20,7 +20,7 @@ def lower_the_session():
 @pytest.mark.parametrize("part, programs", [
     pytest.param(part, programs, id=part) for part, programs in {
         "cppcheck": ["cppcheck"],   # It cannot keep two cores busy, so it runs while the other cases do.
-        "changed": ["clang++", "clang-tidy"], "tree": ["clang++", "clang-tidy"], "tests": ["clang++", "clang-tidy"],
+        **dict.fromkeys(["changed", "tree", "tests"], ["clang++-22", "clang-tidy-22"]),
         "scripts": ["flake8", "mypy", "shellcheck", "npm"]}.items()])
 def test(part, programs, folder):
     need(*programs)
