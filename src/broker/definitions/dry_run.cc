@@ -20,7 +20,7 @@ namespace {
 using nlohmann::json;
 
 /// Returns null if there is no such field.
-const json& field_of(const json& object, const std::string& key) {
+const json& field_of(const json& object, std::string_view key) {
   static const json none;
   const auto found = object.find(key);
   return found == object.end() ? none : *found;
