@@ -123,7 +123,7 @@ def test_a_message_that_crashes_its_worker_is_dead_lettered(broker: Broker, chan
     program = example("poison-program").replace("print(json.loads(body))", "import os; os._exit(1)")
     channel.queue_declare("imports", durable=True)
     channel.basic_publish("", "imports", b"poison")
-    for _ in range(2):
+    for _ in range(3):
         with running(broker, program.replace('channel.basic_publish("", "imports"', "# ")) as worker:
             assert worker.wait() == 1
     failed(broker, "waiting")
