@@ -33,7 +33,7 @@ RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_te
 OTHER_NAMES = {
     "failed_share", "lost_share", "wait_ms", "work_ms",   # Only a queue that has had work shows these.
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
-    "delivery_count_max", "delivery_count_min",   # An upgrade step names them.
+    "delivery_count_max", "delivery_count_min", "standing_by",   # An upgrade step names them.
     "due_after", "etcd_member", "user_id", "key_base64",
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
@@ -44,7 +44,7 @@ OTHER_NAMES = {
     "no_key", "failures_seen", "changes_truncated", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
     "confirm_p50_us", "confirm_p99_us", "lag_p99_ms", "wait_p1_ms", "wait_p99_ms", "read_bytes_each",
-    "apply_to", "classic_queues", "quorum_queues", "lavinmq_version", "error_queue",
+    "apply_to", "classic_queues", "quorum_queues", "work_queues", "lavinmq_version", "error_queue",
     "close_breakers", "connection_name", "dead_letter", "dead_lettering", "finish_upgrade", "hand_over",
     "auth_mechanism", "auth_time", "connection_timeout", "extra_scope", "http_proxy", "no_proxy", "reply_to",
     "server_name_indication", "uri_path", "verify_none", "basic_nack", "basic_publish", "test_orders", "to_s",

@@ -72,14 +72,29 @@ def charge(number: int) -> bool:
 work("payments", 1200, charge)
 assert count("payments.failed") == 0 and len(failed_calls) < 30
 
+
+def resize() -> None:
+    """Message 0 kills the process. Otherwise this returns once a message is dead and no other comes."""
+    own = pika.BlockingConnection(broker).channel()
+    own.basic_qos(prefetch_count=100)
+    for method, _, body in own.consume("images", inactivity_timeout=0.1):
+        if body == b"0":
+            os._exit(1)
+        if method:
+            own.basic_ack(method.delivery_tag)
+        elif own.queue_declare("images.failed", passive=True).method.message_count:
+            return
+
+
 fill("images", isolated, [""] * 100)
 while True:  # a supervisor that restarts the worker
     if os.fork() == 0:
-        work("images", 99, lambda number: number != 0 or os._exit(1), prefetch=100)  # Message 0 kills the process.
+        resize()
         os._exit(0)
     if os.wait()[1] == 0:
         break
-assert count("images.failed") == 1  # The 99 healthy messages are done.
+assert count("images") == 0 and count("images.failed") == 1  # The 99 healthy messages are done.
+assert channel.basic_get("images.failed", auto_ack=True)[2] == b"0"
 
 for keys in ("abcdefghijk", "zzz"):  # Eleven keys take a second, and so do three messages of one key.
     fill("calls", rates, keys)
