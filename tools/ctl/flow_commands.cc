@@ -153,7 +153,7 @@ void add_flow_commands(CLI::App& app, Session& session) {
     s.client().call("PUT", call.at("/resume"));
     s.say("resumed");
   });
-  add("breaker_close", "Closes the breakers of a queue and of all its groups",
+  add("breaker_close", "Closes the breakers of a queue, its groups and its workers",
       [](Session& s, const FlowCall& call) { s.client().remove(call.at("/breaker")); });
 
   CLI::App* list =

@@ -268,7 +268,7 @@ void add_flow_routes(Router& router, Context& context) {
   add(kPut, queue + "resume", resume_queue, "Ends the pause of a queue")
       .audit({"queue", "resume", "resumed the queue", flow, "/pause"});
   add(kDelete, queue + "breaker", close_breakers,
-      "Closes the breakers of a queue and all its groups")
+      "Closes the breakers of a queue, its groups and its workers")
       .audit({"queue", "close_breakers", "closed the breakers"});
   add(kGet, queue + "groups", list_groups, "Lists the groups with the most messages")
       .on(Work::listing)

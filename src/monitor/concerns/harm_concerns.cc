@@ -64,6 +64,10 @@ bool add_breaker(const WatchedQueue& one, const TakeConcern& take) {
   const bool is_whole =
       numbers[Figure::breaker_open] != 0 || (groups > 1 && groups == numbers[Figure::groups] &&
                                              cause != nullptr && one.watch.acked_ms < opened_ms);
+  // While the jobs of other groups run and none has succeeded, this may be the start of an outage.
+  const bool others_run =
+      numbers[Figure::unacked] + numbers[Figure::ready] > numbers[Figure::held_back] + groups;
+  if (!is_whole && others_run && one.watch.acked_ms < opened_ms) return false;
   Concern concern = outage(
       one, ConcernKind::breaker,
       is_whole ? "The breaker is open and holds back " + counted(held, "message.", "messages.")
@@ -105,8 +109,9 @@ void add_failures(const WatchedQueue& one, const TakeConcern& take) {
       counted(count, "message has failed and waits", "messages have failed and wait") +
       " for a retry.";
   const ShareGauge& gauge = one.watch.failures;
-  // While a worker rests, the others have yet to show whose fault the failures are.
-  if (gauge.is_raised && numbers[Figure::workers_resting] == 0) {
+  // While a worker or a group rests, the others have yet to show whose fault the failures are.
+  if (gauge.is_raised &&
+      numbers[Figure::workers_resting] + numbers[Figure::groups_breaker_open] == 0) {
     std::string text = gauge.good == 0 ? "All deliveries fail." : "Far more jobs fail than usual.";
     const CauseRow* cause = cause_of(one, gauge, QueueFailures::State::retrying);
     // Jobs that have few retries may all be dead by now.
@@ -126,8 +131,8 @@ void add_failures(const WatchedQueue& one, const TakeConcern& take) {
     take({.kind = ConcernKind::failing,
           .text = count > 0
                       ? retries
-                      : counted(suspects, "message was lost with its worker and is a suspect.",
-                                "messages were lost with their workers and are suspects."),
+                      : counted(suspects, "message has been in repeated crashes and is a suspect.",
+                                "messages have been in repeated crashes and are suspects."),
           .size = count,
           .cause = retrying.top,
           .since_ms = retrying.first_ms,

@@ -106,7 +106,10 @@ void QueueWatch::observe_failures(const Moment& moment, const QueueNumbers& numb
     failures.since_ms = row_began_ms;
   // An outage goes on in an empty queue if its jobs have only just died.
   const bool is_empty = messages_at_hand(numbers) + messages_waiting(numbers) == 0;
-  if (is_empty && (exhausted == 0 || failures.last_ms + kRecentMs <= moment.now_ms) &&
+  // In a partial outage, a quiet queue is often empty between its failures.
+  const bool is_over =
+      failures.is_raised ? more.failed == 0 : failures.last_ms + kMinuteMs <= moment.now_ms;
+  if (is_empty && is_over && (exhausted == 0 || failures.last_ms + kRecentMs <= moment.now_ms) &&
       (failures.is_raised || exhausted == 0)) {
     failures.reset();
     failed_in_a_row = 0;

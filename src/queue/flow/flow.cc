@@ -388,6 +388,7 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   const bool by_get = consumer == ConsumerId{};
   if (worker) workers_.note_end(*worker, message, by_get, ending);
   if (worker && ending.success) workers_.note_successes(*worker, 1);
+  if (ending.success) workers_.note_finished(message, 1);
   const bool rested = worker && worker->rests();
   Return how{.delayed = ending.failure};
   Ending of_worker = ending;
@@ -446,6 +447,7 @@ void Flow::note_successes(std::span<const SettleRun> runs) {
       crashes_.forget(first + i, true);
     if (has_breaker && groups_ && groups_->deliveries_counted())
       with_groups([&](Groups& groups) { groups.turns().note_successes(first, one.run.count); });
+    workers_.note_finished(first, one.run.count);
     count += one.run.count;
     of_worker += one.run.count;
     const bool by_get = one.consumer == ConsumerId{};

@@ -394,7 +394,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   if (ref == 0) return {message};
   Member& member = index_.member(ref);
   Group& group = index_.group(member.group);
-  const bool had_failed = group.has_failed;
+  const bool had_failed = group.has_failed && !group.has_succeeded;
   if (ending.success || ending.failure) group.has_failed = ending.failure;
   if (group.key_bytes == 0) return {message};
   group.has_succeeded |= ending.success;

@@ -1,13 +1,14 @@
 #include "queue/flow/workers.h"
 
 #include <algorithm>
+#include <ranges>
 
 namespace tarry {
 namespace {
 
 /// A poller or a short-lived worker is away between its jobs, and a supervisor may wait minutes.
 constexpr uint64_t kWorkerAwayMs = 10'000, kHostAwayMs = 360'000, kWorkerReviewMs = 1000;
-constexpr size_t kWorkersComparedMax = 256;
+constexpr size_t kWorkersComparedMax = 256, kHandedOnMax = 256;
 constexpr uint32_t kProbesOfProof = 2;
 
 /// 2 is for a worker whose latest job has succeeded, 1 for an unproven one, and 0 after a failure.
@@ -17,8 +18,11 @@ int record_of(const Workers::Worker& worker, const Workers::Worker& against) {
   return worker.has_succeeded ? 2 : worker.host == against.host || worker.host->in_a_row < 2;
 }
 
-bool is_present(const Workers::Worker& worker) {
-  return worker.is_subscribed || worker.polls || record_of(worker, worker) == 2;
+/// The connection that is judged may be the same worker again, if it is later and from that `host`.
+bool is_present(const Workers::Worker& worker, const Workers::Party* host = nullptr) {
+  if (worker.is_subscribed || worker.gets > 0) return true;
+  return (worker.polls || record_of(worker, worker) == 2) &&
+         (worker.host.get() != host || worker.arrivals == host->arrivals);
 }
 
 }  // namespace
@@ -36,6 +40,7 @@ Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host
     if (workers_.size() >= survey_at_) survey();
     auto& party = hosts_[host];
     if (!party) party = std::make_shared<Party>();
+    ++party->arrivals;
     worker = &workers_[connection];
     worker->connection = connection;
     worker->host = party;
@@ -43,6 +48,7 @@ Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host
     surveyed_ms_ = 0;
   }
   worker->seen_ms = worker->host->seen_ms = queue_.now_ms();
+  worker->arrivals = worker->host->arrivals;
   return *worker;
 }
 
@@ -73,9 +79,9 @@ void Workers::survey_unless_current() {
   if (surveyed_ms_ != queue_.now_ms() || surveyed_consumers_ != consumers_.count()) survey();
 }
 
-bool Workers::is_anybody_working() const {
-  return std::ranges::any_of(
-      workers_, [](const auto& one) { return is_present(one.second) && !one.second.rests(); });
+bool Workers::is_anybody_working(const Party* host) const {
+  return std::ranges::any_of(workers_ | std::views::values,
+                             [&](auto& one) { return is_present(one, host) && !one.rests(); });
 }
 
 bool Workers::is_outranked(const Worker& worker) {
@@ -85,7 +91,7 @@ bool Workers::is_outranked(const Worker& worker) {
   for (const auto& [connection, other] : workers_) {
     // A worker that leaves after each job must not outrank its own successors.
     const int record = std::min(record_of(other, worker), other.is_subscribed ? 2 : 1);
-    if (is_present(other) && record > record_of(worker, other)) return true;
+    if (is_present(other, worker.host.get()) && record > record_of(worker, other)) return true;
     if (--left == 0) break;
   }
   return false;
@@ -94,10 +100,15 @@ bool Workers::is_outranked(const Worker& worker) {
 // -- Streaks
 
 void Workers::note_successes(Worker& worker, uint64_t count) {
-  worker.seen_ms = worker.settled_ms = succeeded_ms_ = queue_.now_ms();
-  const bool is_new = !std::exchange(worker.has_succeeded, true);
-  usual_.note_successes(settings(), std::max(worker.failures, is_new * worker.host->failures),
-                        count);
+  worker.seen_ms = worker.settled_ms = queue_.now_ms();
+  worker.arrivals = worker.host->arrivals;
+  uint32_t streak = worker.failures;
+  if (!std::exchange(worker.has_succeeded, true) && worker.host->failures > streak) {
+    survey_unless_current();  // The streak of its host is its own if it has replaced that worker.
+    const Worker* failer = find(worker.host->connection);
+    if (!failer || !failer->is_subscribed) streak = worker.host->failures;
+  }
+  usual_.note_successes(settings(), streak, count);
   for (Party* party : {static_cast<Party*>(&worker), worker.host.get()}) {
     if (party->breaker.is_open()) review_ms_ = 0;
     party->breaker.note_successes(settings(), std::exchange(party->failures, 0), count);
@@ -109,17 +120,18 @@ uint32_t Workers::threshold_of(const Party& party) const {
   return std::max(party.breaker.threshold(settings()), usual_.threshold(settings()));
 }
 
-void Workers::count_failure(Party& party) {
+void Workers::count_failure(Party& party, const Party& host) {
   if (++party.failures < threshold_of(party) || party.breaker.is_open()) return;
   survey_unless_current();
   party.breaker.open(queue_.now_ceil_ms());
-  is_anybody_working() ? void(review_ms_ = 0) : party.breaker.close();
+  is_anybody_working(&host) ? void(review_ms_ = 0) : party.breaker.close();
 }
 
 bool Workers::note_failure(Worker& worker, uint64_t message, const Ending& ending) {
   const bool is_spared = worker.rests() || (ending.at_limit && is_outranked(worker));
   Party& host = *worker.host;
   host.name = worker.name;
+  host.connection = worker.connection;
   // One connection alone cannot rest its host.
   const bool counts_for_host = worker.failures + 1 < std::max(settings().breaker_failures, 2U);
   for (Party* party : {&host, static_cast<Party*>(&worker)}) {
@@ -127,8 +139,10 @@ bool Workers::note_failure(Worker& worker, uint64_t message, const Ending& endin
     party->jobs += !is_same;
     const bool may_be_job = (++party->in_a_row > 1 && is_same) || ending.retried;
     if ((is_spared || !may_be_job) && (party != &host || counts_for_host || host.breaker.is_open()))
-      count_failure(*party);
+      count_failure(*party, host);
   }
+  if (worker.rests()) handed_on_.insert(message);
+  if (handed_on_.size() > kHandedOnMax) handed_on_.erase(handed_on_.begin());
   return is_spared || worker.rests();
 }
 
@@ -149,6 +163,7 @@ void Workers::end_rests() {
   for (auto& [name, host] : hosts_) host->breaker.close();
   for (Consumer& consumer : consumers_.all()) consumers_.allow(consumer, UINT32_MAX);
   failing_.clear();
+  handed_on_.clear();
   review_ms_ = UINT64_MAX;
 }
 
@@ -197,7 +212,7 @@ void Workers::review() {
   }
   failing_.clear();
   const auto name = [this](const Party& party) {
-    if (party.breaker.probes() >= kProbesOfProof && succeeded_ms_ >= party.breaker.opened_ms() &&
+    if (party.breaker.probes() >= kProbesOfProof && proven_ms_ >= party.breaker.opened_ms() &&
         party.jobs >= settings().breaker_failures &&
         party.failures >= party.breaker.threshold(settings()) + kProbesOfProof)
       failing_.insert(party.name);

@@ -19,8 +19,10 @@ class Workers {
  public:
   struct Party {
     Breaker breaker;
-    std::string name;  // A host has that of its latest worker that has failed.
+    std::string name;  // A host has those of its latest worker that has failed.
+    ConnectionId connection;
     uint64_t seen_ms = 0;
+    uint64_t arrivals = 0;  // at the host; a worker has their number when it was last active
     uint64_t last_failed = 0;
     uint64_t probed_in = 0;  // the review that last let one of its consumers take a probe
     uint32_t failures = 0;   // that count toward its streak
@@ -28,7 +30,6 @@ class Workers {
     uint32_t jobs = 0;       // those of them whose message differed from the previous one
   };
   struct Worker : Party {
-    ConnectionId connection;
     std::shared_ptr<Party> host;
     uint64_t settled_ms = 0;
     uint32_t gets = 0;  // that it holds
@@ -49,6 +50,10 @@ class Workers {
 
   Worker* find(ConnectionId connection);
   void note_successes(Worker& worker, uint64_t count);
+  void note_finished(uint64_t first_message, uint32_t count) {
+    const auto found = handed_on_.lower_bound(first_message);
+    if (found != handed_on_.end() && *found < first_message + count) proven_ms_ = queue_.now_ms();
+  }
   /// Returns true if the failure costs the job nothing.
   bool note_failure(Worker& worker, uint64_t message, const Ending& ending);
   /// Call this for each delivery that ends, unless only successes end with it.
@@ -64,11 +69,11 @@ class Workers {
   Worker& enter(ConnectionId connection, const std::string& host, std::string_view name);
   void survey();
   void survey_unless_current();
-  bool is_anybody_working() const;
+  bool is_anybody_working(const Party* host = nullptr) const;
   bool is_outranked(const Worker& worker);
   uint64_t probe_ms(const Worker& worker) const;
   uint32_t threshold_of(const Party& party) const;
-  void count_failure(Party& party);
+  void count_failure(Party& party, const Party& host);
   void tell(Consumer& consumer, Worker& worker);
   void review();
 
@@ -78,9 +83,11 @@ class Workers {
   std::unordered_map<std::string, std::shared_ptr<Party>> hosts_;
   Worker* found_ = nullptr;  // by the latest find()
   std::set<std::string> failing_;
+  std::set<uint64_t> handed_on_;  // the latest messages that resting workers have failed
+  uint64_t proven_ms_ = 0;        // when one of them last succeeded
   uint64_t entered_ = 0;  // the serial of the latest consumer that is known
   size_t survey_at_ = 0, surveyed_consumers_ = 0;
-  uint64_t surveyed_ms_ = 0, succeeded_ms_ = 0;
+  uint64_t surveyed_ms_ = 0;
   Breaker usual_;  // It never opens, and learns from the streaks of all workers.
   uint64_t review_ms_ = UINT64_MAX, reviews_ = 0;  // Nobody rests while no review is due.
 };

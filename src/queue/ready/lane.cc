@@ -22,7 +22,8 @@ std::optional<ReadyRun> Lane::requeued_before_fresh(bool by_age) const {
 
 std::optional<ReadyRun> Lane::next_paced() const {
   if (!paced_may_go()) return std::nullopt;
-  const auto next = came_back_.first(Place::paced, kAnyPast, {ReadyRun::kByPosition, paced_cursor_});
+  const auto next =
+      came_back_.first(Place::paced, kAnyPast, {ReadyRun::kByPosition, paced_cursor_});
   return next ? next : came_back_.first(Place::paced);
 }
 

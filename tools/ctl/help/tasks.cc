@@ -28,7 +28,7 @@ constexpr Task kTasks[] = {
      "docs/poison-messages.md",
      "bad input, invalid, malformed, parse, give up, suspects, crash loop"},
     {"Outlast an outage with a circuit breaker", "protect '^orders$' --breaker-failures 5",
-     "docs/outages.md", "downstream, probe"},
+     "docs/outages.md", "downstream, probe, broken worker, tenant"},
     {"Pause a queue for maintenance", "pause_queue orders --for 30m", "docs/outages.md",
      "suspend, resume"},
     {"Keep the order of messages for each key",
