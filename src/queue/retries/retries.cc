@@ -167,7 +167,10 @@ uint32_t Retries::delay_ms_of(const DeliveryEnd& end, std::optional<uint64_t> as
 /// wakes the queue. `record` is given if the message may expire and could be read.
 void Retries::park(Lane& lane, const Rejection& rejection, const RecordView* record, bool halt) {
   const bool free = rejection.end.free && !halt;
-  const uint32_t counter = free ? rejection.end.counter : raised(rejection.end.counter);
+  uint32_t counter = rejection.end.counter;
+  // The event stores the counter, so it must not have requeues that did not count (retry-spec 44).
+  if (rejection.end.least_delay_ms > 0) counter = lane.take_counted(rejection.position, counter);
+  if (!free) counter = raised(counter);
   const uint32_t delay_ms = halt ? 0 : rejection.delay_ms;
   const uint64_t due_ms = due_after(rejection.rejected_ms, halt ? kHaltedMs : delay_ms);
   ParkEvent event{due_ms, rejection.rejected_ms, counter, delay_ms,
