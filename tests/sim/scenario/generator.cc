@@ -53,6 +53,8 @@ class Generator {
     for (int n = between(20, switches_retries_ ? 50 : 70); n > 0; --n) {
       if (switches_retries_ && random_.one_in(7)) switch_retries();
       if (declared_[0].has(group_order) && random_.one_in(20)) crash_between_messages();
+      if (declared_[0].has(isolate) && random_.one_in(20)) crash_workers();
+      if (declared_[0].has(breaker) && random_.one_in(20)) fail_beside_a_worker();
       add_random(kActionWeights[random_.weighted(weights_)].first);
     }
     // These steps show every message that is left.
@@ -159,6 +161,28 @@ class Generator {
     add(Action::get, client, 0).set(after_answer);
     add(one_of({Action::kill, Action::power_cut}), 0, 0).set(after_answer);
     declare_lost_queues();
+  }
+
+  /// One worker of q0 after another ends with its messages. Some settle a few of them first.
+  void crash_workers() {
+    const int client = between(0, kClients - 1);
+    const Action ending = one_of({Action::cut, Action::cut, Action::cut, Action::close_channel});
+    for (int n = between(2, 5); n > 0; --n) {
+      add(Action::consume, client, 0).set(prefetch, between(1, 4));
+      if (random_.one_in(3)) add_random(Action::settle, 0);
+      add(ending, client, 0);
+      if (random_.one_in(2)) add(Action::wait, 0, 0).set(ms, duration());
+    }
+  }
+
+  /// One worker of q0 fails several jobs while another is present.
+  void fail_beside_a_worker() {
+    const int failing = between(0, kClients - 1), other = (failing + between(1, 3)) % kClients;
+    add(one_of({Action::get, Action::consume}), other, 0).set(prefetch, 1);
+    if (random_.one_in(2))
+      add(Action::settle, other, 0).set(verdict, static_cast<int>(Verdict::ack));
+    add(Action::consume, failing, 0).set(prefetch, between(1, 3));
+    for (int n = between(1, 4); n > 0; --n) add(Action::settle, failing, 0);
   }
 
   /// Adds a rule or an override for q0, or removes the one that came last.

@@ -86,6 +86,7 @@ std::string describe(const Gauges& gauges, const Counters& counters) {
   show(out, "paused", gauges.flow.paused);
   show(out, "suspects", gauges.flow.suspects);
   show(out, "unsorted", gauges.flow.unsorted);
+  show(out, "resting", gauges.flow.resting);
   show(out, "+free", counters.free_returns);
   show(out, "+scheduled", counters.scheduled);
   show(out, "+redelivered", counters.redelivered);

@@ -81,7 +81,7 @@ struct Request {
 
 struct FlowGauges {
   int groups = 0, halted = 0, group_breakers = 0, breaker = 0, paused = 0, suspects = 0;
-  int unsorted = 0;
+  int unsorted = 0, resting = 0;
   friend bool operator==(const FlowGauges&, const FlowGauges&) = default;
 };
 

@@ -104,7 +104,10 @@ bool Model::any_successor(const Visit& visit) const {
       any_restart(visit, kFirstCombinations))
     return true;
   for (const Event& event : possible) {
-    if (Model next = *this; next.apply(event) && visit(next)) return true;
+    Choices choices;
+    do {
+      if (Model next = *this; next.apply(event, choices) && visit(next)) return true;
+    } while (choices.advance());
   }
   return may_end && any_restart(visit, SIZE_MAX);
 }
@@ -202,9 +205,23 @@ void Model::number_departures() {
   }
 }
 
-bool Model::apply(const Event& event) {
+bool Model::Choices::advance() {
+  used = 0;
+  while (!taken_of.empty() && ++taken_of.back().first == taken_of.back().second)
+    taken_of.pop_back();
+  return !taken_of.empty();
+}
+
+int Model::choose(int count) {
+  if (choices_->used == choices_->taken_of.size()) choices_->taken_of.emplace_back(0, count);
+  return choices_->taken_of[choices_->used++].first;
+}
+
+bool Model::apply(const Event& event, Choices& choices) {
   const std::optional<Model> before = at_risk_ ? std::optional(*this) : std::nullopt;
   promised_ = before_sorting_ = false;
+  rests_.reset();
+  choices_ = &choices;
   if (!(this->*event.run)(event.first, event.second)) return false;
   std::erase_if(copies_, [](const Copy& copy) { return copy.place == Place::gone; });
   if (in_order_) number_departures();
@@ -356,6 +373,7 @@ bool Model::begin_next_round() {
   const int deadline = round().ending ? kNever : next_deadline();
   for (int queue = 0; queue < kQueues && !round().ending && round_ + 1 < rounds.size(); ++queue) {
     update_gates(queue, true);
+    review_workers(queue);
     const int until = rounds[round_ + 1].now - 1;
     if (Events events; until > now() && offer_deliveries(queue, until, events))
       return contradicts([&] { return "a delivery by " + std::to_string(until); });

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <functional>
+#include <optional>
 #include <utility>
 
 #include "sim/scenario/state.h"
@@ -51,11 +52,33 @@ class Model {
   };
   using Offers = std::vector<Offer>;
   /// A group's line follows from the message that it would give without the queue's breaker.
-  enum class Asked { next, line, suspect };
+  /// `early` is for what may go before the next probe is due.
+  enum class Asked { next, line, early };
+  /// These are the decisions that an event has taken where the model accepts several.
+  struct Choices {
+    std::vector<std::pair<int, int>> taken_of;
+    size_t used = 0;
+    /// Returns false if all combinations have been tried.
+    bool advance();
+  };
+  struct Outcome {
+    bool succeeds = false, fails = false, at_limit = false, is_blameless_crash = false;
+  };
+  struct Blame {
+    bool counts = false, stands_for_crash = false;
+    int wait = 0;
+  };
+  struct Return {
+    bool free = false, delayed = false;
+    int wait = 0;
+  };
 
   // model.cc: the order of events, and the end of a round
   Events events() const;
-  bool apply(const Event& event);
+  bool apply(const Event& event, Choices& choices);
+  /// The search runs the current event with each result, from 0 to `count` - 1.
+  int choose(int count);
+  bool either() { return choose(2) == 1; }
   bool all_seen_is_explained() const;
   bool figures_match() const;
   bool contents_match() const;
@@ -170,7 +193,7 @@ class Model {
   void promise_backlogs();
   void forget_uncounted();
 
-  // model_flow.cc: groups, order, rates, breakers, suspects and pauses
+  // model_flow.cc: groups, order, rates, probes and pauses
   bool has_effect(Option option, const Step& flow, int queue, bool has_retries) const;
   Step merged_flow(int queue, const Step& overriding) const;
   /// Returns kUnset if the setting is not in effect. The exception of the key takes precedence.
@@ -179,31 +202,49 @@ class Model {
   bool operate_flow(int number);
   int key_of(const Copy& copy) const;
   bool is_member(const Copy& copy, int queue, int slot) const;
-  bool has_members(int queue, int slot) const;
   bool is_new(const Copy& copy) const;
-  Leave gate_leave(int queue, int slot, int at) const;
+  Leave probe_leave(int queue, int slot, int at) const;
   Offers group_offers(int queue, int group, int at, Asked asked) const;
-  Offers offers_in_turn(int queue, int at) const;
-  Offers offers(int queue, int actor, int at) const;
+  Offers offers_in_turn(int queue, int at, Asked asked) const;
+  Offers early_offers(int queue, int at, bool by_get) const;
+  Offers offers(int queue, int actor, int at, bool by_get = false) const;
   void note_flow_delivery(Copy& copy, bool seen);
-  bool has_new_probe(int queue) const;
-  void note_probe(Copy& copy, int slot);
   void stand_in(int queue, int group, int line);
   void doubt_place(int queue, int group);
   void note_sync(const Copy& copy, bool ends);
   void update_gates(int queue, bool round_ends = false);
   void forget_groups(int queue);
-  bool end_streak(int queue, int slot);
-  void offer_flow(int queue, Events& events) const;
-  bool has_round(int queue, int actor, int at) const;
-  void note_round(Copy& copy, int actor);
-  bool is_blamed(Copy& copy, bool orderly);
-  bool forget_streak(int queue, int slot);
-  int held_by(int queue, int actor) const;
-  bool note_flow_settlement(Copy& copy, const Settlement& settlement, bool& delayed);
   bool halts(int queue) const;
   void give_up(Copy& copy, int reason);
   FlowGauges flow_gauges(int queue) const;
+
+  // model_breakers.cc: the breakers of queues and groups
+  bool has_members(int queue, int slot) const;
+  int group_count(int queue) const;
+  void end_streak(int queue, int slot);
+  void close_breaker(int queue, int slot);
+  bool forget_streak(int queue, int slot);
+  bool forget_past(int queue, int group);
+  void offer_flow(int queue, Events& events) const;
+  bool has_new_probe(int queue) const;
+  bool is_untried(const Copy& copy) const;
+  void note_probe(Copy& copy, int slot);
+  void note_success(int queue, int slot);
+  void open_breaker(int queue, int slot);
+  bool fail_group(Copy& copy, const Outcome& outcome);
+  bool fail_queue(Copy& copy, const Outcome& outcome, bool had_failed);
+  bool tell_breakers(Copy& copy, Outcome outcome);
+
+  // model_crashes.cc: crashes and workers
+  Loss loss_of(const Copy& copy, const Settlement& settlement) const;
+  void begin_loss(int number, int queue);
+  Blame note_crash(Copy& copy);
+  void end_row(Copy& copy);
+  bool rests(int queue, int actor);
+  bool spares_for_worker(const Copy& copy, bool at_limit);
+  bool may_anybody_rest(int queue) const;
+  void review_workers(int queue);
+  Return note_flow_settlement(Copy& copy, const Settlement& settlement, bool fails);
 
   // model_restart.cc: what a stop or a crash leaves
   bool crash_is_near() const;
@@ -295,6 +336,8 @@ class Model {
   bool in_order_ = false;
   bool promised_ = false;  // an answer says that the current event is on the disk
   bool before_sorting_ = false;  // the current event adds to no streak
+  std::optional<bool> rests_;    // the worker of the current event does, once that is chosen
+  Choices* choices_ = nullptr;   // of the current event
 };
 
 }  // namespace tarry::scenario

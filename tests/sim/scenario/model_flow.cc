@@ -29,6 +29,14 @@ void change_rate(Gate& gate, int rate, int now) {
   gate.rate = rate;
 }
 
+/// See flow-spec 15.
+Leave rate_leave(const Gate& gate, int at) {
+  if (gate.rate == kUnset) return Leave::owed;
+  const int ahead = at + (kRates[gate.rate].burst - 1) * kRates[gate.rate].ms;
+  if (ahead >= gate.latest) return Leave::owed;
+  return ahead + kRateSlackMs >= gate.earliest ? Leave::allowed : Leave::held;
+}
+
 /// A redrive that reads a message finds out that it was delivered before the restart.
 bool is_found_old(const Copy& copy) { return copy.redelivered && copy.passed; }
 
@@ -84,7 +92,7 @@ bool Model::operate_flow(int number) {
   } else if (step.action == Action::set_group) {
     changed.exceptions[group] = catalog_->steps.add(step);
   } else if (step.action == Action::close_breakers) {
-    for (int slot = 0; slot <= kWhole && had_flow(queue); ++slot) end_streak(queue, slot);
+    for (int slot = 0; slot <= kWhole && had_flow(queue); ++slot) close_breaker(queue, slot);
   } else {
     std::array<int, 3> counts{};  // of the ready, unacknowledged and waiting messages
     for (Copy& copy : copies_) {
@@ -132,42 +140,33 @@ bool Model::is_new(const Copy& copy) const {
   return copy.due == 0 && (!copy.redelivered || (!grouped(copy.queue) && !copy.taken));
 }
 
-/// Says what the rate and the breaker of a queue or a group allow (flow-spec 15, 21 and 22).
-Leave Model::gate_leave(int queue, int slot, int at) const {
+/// Says what the breaker of a queue or a group allows (flow-spec 21 and 22).
+Leave Model::probe_leave(int queue, int slot, int at) const {
   const Gate& own = gate(queue, slot);
-  Leave most_leave = Leave::owed;
-  if (own.opened != 0) {
-    const int set = flow_setting(queue, probe_max), most = set == kUnset ? kDefaultProbeMaxMs : set;
-    if (at < own.probed + (own.probe_out ? most : std::min(own.pause, most))) {
-      const bool has_new = std::any_of(copies_.begin(), copies_.end(), [&](const Copy& c) {
-        return is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
-      });
-      const bool has_newcomer = std::any_of(copies_.begin(), copies_.end(), [&](const Copy& c) {
-        return is_member(c, queue, slot) && c.place == Place::ready && !c.suspect &&
-               c.turns[slot == kWhole] > 0;
-      });
-      const bool soon =
-          (has_new && own.probe_was_old) || (has_newcomer && (!has_new || grouped(queue)));
-      if (own.probe_out || !soon || at < own.probed + kFirstProbeMs) return Leave::held;
-      if (grouped(queue)) most_leave = Leave::allowed;  // Its group may be held.
-      if (has_new && own.probe_was_old == kPerhaps) most_leave = Leave::allowed;
-    }
+  if (own.opened == 0) return Leave::owed;
+  const int set = flow_setting(queue, probe_max), most = set == kUnset ? kDefaultProbeMaxMs : set;
+  if (at >= own.probed + (own.probe_out ? most : std::min(own.pause, most))) return Leave::owed;
+  bool has_new = false, has_newcomer = false;
+  for (const Copy& copy : copies_) {
+    if (!is_member(copy, queue, slot) || copy.place != Place::ready) continue;
+    has_new |= is_new(copy);
+    has_newcomer |= copy.turns[slot == kWhole] > 0;
   }
-  if (own.rate == kUnset) return most_leave;
-  const int ahead = at + (kRates[own.rate].burst - 1) * kRates[own.rate].ms;
-  if (ahead >= own.latest) return most_leave;
-  return ahead + kRateSlackMs >= own.earliest ? Leave::allowed : Leave::held;
+  const bool soon =
+      (has_new && own.probe_was_old) || (has_newcomer && (!has_new || grouped(queue)));
+  if (own.probe_out || !soon || at < own.probed + kFirstProbeMs) return Leave::held;
+  // The group of that message may be held.
+  const bool is_unsure = grouped(queue) || (has_new && own.probe_was_old == kPerhaps);
+  return is_unsure ? Leave::allowed : Leave::owed;
 }
 
 /// Returns what one group would deliver in its turn.
 Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) const {
-  const bool suspects = asked == Asked::suspect;
+  const bool delivers = asked != Asked::line;
   const Gate &own = gate(queue, group), &whole = gate(queue, kWhole);
   const auto member = [&](const Copy& c) { return is_member(c, queue, group); };
-  const auto ready = [&](const Copy& c) {
-    return member(c) && c.place == Place::ready && (c.suspect != 0) == suspects;
-  };
-  Leave leave = gate_leave(queue, group, at);
+  const auto ready = [&](const Copy& c) { return member(c) && c.place == Place::ready; };
+  Leave leave = std::min(probe_leave(queue, group, at), rate_leave(own, at));
   int out = 0;
   for (const Copy& copy : copies_) {
     if (!member(copy)) continue;
@@ -195,15 +194,15 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
     offer_first(member, [](const Copy& c) { return std::tuple(c.order, c.rank, !c.leads); });
     return offers;
   }
-  if (grouped(queue) && whole.sorting && whole.opened != 0 && asked == Asked::next) {
+  if (grouped(queue) && whole.sorting && whole.opened != 0 && delivers) {
     // A probe comes from the sorted part, which may end before the first new one (flow-spec 42).
     offer_first(ready, [](const Copy& c) { return std::tuple(-c.priority, c.order); });
     std::erase_if(offers, [&](Offer offer) { return is_new(copies_[offer.copy]); });
   }
   const size_t early = offers.size();
-  if (const Gate& probing = group == 0 && asked == Asked::next ? whole : own;
-      probing.opened != 0 && !suspects) {
-    const int sign = probing.probes % 2 == 0 ? -1 : 1;  // flow-spec 23
+  if (const Gate& probing = group == 0 && delivers ? whole : own; probing.opened != 0) {
+    const bool newest = probing.probes % 2 == 0 || (group == 0 && asked == Asked::early);
+    const int sign = newest ? -1 : 1;  // flow-spec 23
     offer_first([&](const Copy& c) { return ready(c) && is_new(c); },
                 [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
     const auto stays_new = [&](Offer o) { return !is_found_old(copies_[o.copy]); };
@@ -212,23 +211,22 @@ Model::Offers Model::group_offers(int queue, int group, int at, Asked asked) con
     offer_first([&](const Copy& c) { return ready(c) && is_new(c) && !is_found_old(c); },
                 [&](const Copy& c) { return std::tuple(-c.priority, sign * c.order); });
   }
-  const bool streak =
-      own.streak > 0 || (whole.streak > 0 && asked == Asked::next);  // flow-spec 8 and 20
+  const bool streak = own.streak > 0 || (whole.streak > 0 && delivers);  // flow-spec 8 and 20
   for (int reading = 0; reading < (grouped(queue) ? 1 : kReadings); ++reading) {
     offer_first(ready, [&](const Copy& c) {
       const bool requeued = grouped(queue) ? c.redelivered : is_requeued(c, reading);
       const bool found_old = requeued && is_found_old(c);
-      return suspects ? Position() : position(c, requeued, streak && is_new(c) && !found_old);
+      return position(c, requeued, streak && is_new(c) && !found_old);
     });
   }
-  const bool probe = own.opened != 0 || (whole.opened != 0 && asked == Asked::next);
+  const bool probe = own.opened != 0 || (whole.opened != 0 && delivers);
   if (probe && std::ranges::any_of(offers, [&](Offer o) { return !is_new(copies_[o.copy]); }))
     offer_first(ready, [](const Copy&) { return 0; });  // The kinds of old messages take turns.
   return offers;
 }
 
 /// Returns the messages whose turn it may be (flow-spec 6, 7, 20 and 23).
-Model::Offers Model::offers_in_turn(int queue, int at) const {
+Model::Offers Model::offers_in_turn(int queue, int at, Asked asked) const {
   const Gate& whole = gate(queue, kWhole);
   std::array<int, 2> owed{};  // has a bit for each group that is certainly in that line
   for (int group = 0; group < kWhole; ++group) {
@@ -238,10 +236,11 @@ Model::Offers Model::offers_in_turn(int queue, int at) const {
   const int first_line = whole.streak > 0 ? kNewLine : whole.line;
   Offers offers;
   for (int group = 0; group < kWhole; ++group) {
-    for (const Offer& offer : group_offers(queue, group, at, Asked::next)) {
+    for (const Offer& offer : group_offers(queue, group, at, asked)) {
       const int line = gate(queue, group).line;
       int before = gate(queue, group).behind;
-      if (line == kNewLine && whole.opened != 0 && whole.probes % 2 == 0) {
+      if (line == kNewLine && whole.opened != 0 &&
+          (whole.probes % 2 == 0 || asked == Asked::early)) {
         before = 0;
         for (int other = 0; other < kWhole; ++other)
           before |= (gate(queue, other).behind >> group & 1) << other;
@@ -255,66 +254,38 @@ Model::Offers Model::offers_in_turn(int queue, int at) const {
   return offers;
 }
 
+/// Untried groups and one get need not wait for the queue's next probe (flow-spec 22 and 23).
+Model::Offers Model::early_offers(int queue, int at, bool by_get) const {
+  const Gate& whole = gate(queue, kWhole);
+  const bool takes_any = by_get && whole.is_pollers_turn && !whole.probe_out;
+  // Such a get does not wait for the sorting or for a sync.
+  const bool may_miss = by_get && grouped(queue) && (whole.sorting || at < whole.syncs_until);
+  Offers found;
+  for (Offer offer : offers_in_turn(queue, at, Asked::early)) {
+    const Copy& copy = copies_[offer.copy];
+    if (may_miss || (!takes_any && gate(queue, key_of(copy)).may_stand_aside))
+      offer.leave = Leave::allowed;
+    if (takes_any || is_untried(copy)) found.push_back(offer);
+  }
+  return found;
+}
+
 /// Returns the messages that the queue may give to an actor's connection at that time.
-Model::Offers Model::offers(int queue, int actor, int at) const {
+Model::Offers Model::offers(int queue, int actor, int at, bool by_get) const {
   Offers found;
   if (at < definition(queue).paused_until) return found;
   if (!had_flow(queue)) {
     for (int copy : heads(queue)) found.push_back({copy, Leave::owed});
     return found;
   }
-  Leave leave = gate_leave(queue, kWhole, at);
-  std::array<int, kOperator + 1> holds{};
-  for (const Copy& copy : copies_) {
-    if (!is_member(copy, queue, kWhole) || !copy.delivered || copy.nobodys) continue;
-    ++holds[copy.actor];
-  }
   const Gate& whole = gate(queue, kWhole);
-  const auto is_idle = [&](int who) { return holds[who] == 0 || at >= whole.idle_at[who]; };
-  const bool in_round = has_round(queue, actor, at);  // flow-spec 27
-  if (leave == Leave::held || (in_round && whole.room[actor] == 0)) return found;
-  found = offers_in_turn(queue, at);
-  // Under an open breaker, a suspect has no precedence, and a new message has (flow-spec 23).
-  const auto has_new = [&](const Offers& some) {
-    return std::any_of(some.begin(), some.end(),
-                       [&](const Offer& o) { return is_new(copies_[o.copy]); });
-  };
-  Offers suspects;
-  for (int group = 0; group < kWhole; ++group) {
-    for (Offer offer : group_offers(queue, group, at, Asked::suspect)) {
-      Offers probes = gate(queue, kWhole).opened != 0 ? found : Offers();
-      if (probes.empty() && gate(queue, group).opened != 0)
-        probes = group_offers(queue, group, at, Asked::next);
-      const bool syncs = !found.empty() && now() < gate(queue, group).syncs_until;
-      if (!probes.empty() || syncs) offer.leave = Leave::allowed;
-      if (!has_new(probes) || whole.probe_was_old) suspects.push_back(offer);
-    }
-  }
-  const auto has_trial = [&](int who) { return holds[who] > 0 && at < whole.trial_ends[who]; };
-  if (has_trial(actor)) suspects.clear();
-  if (in_round) {
-    found = suspects;
-  } else if (!suspects.empty()) {  // flow-spec 28
-    const bool certain = strongest(suspects) == Leave::owed;
-    int fewest = kNever, fewest_busy = kNever;  // of the other connections with an active consumer
-    bool consumes = false;
-    for (const Consumer& consumer : consumers_) {
-      if (consumer.queue != queue || !is_active(consumer)) continue;
-      consumes |= consumer.actor == actor;
-      if (consumer.actor == actor || has_trial(consumer.actor)) continue;
-      fewest = std::min(fewest, holds[consumer.actor]);
-      if (!is_idle(consumer.actor) || capacity(consumer) > 0)
-        fewest_busy = std::min(fewest_busy, holds[consumer.actor]);
-    }
-    if (is_idle(actor)) {
-      const auto has_failed = [&](const Offer& o) { return copies_[o.copy].failed != 0; };
-      if (certain && std::none_of(suspects.begin(), suspects.end(), has_failed)) found.clear();
-      found.insert(found.end(), suspects.begin(), suspects.end());
-    } else if (consumes && holds[actor] <= fewest_busy) {
-      leave = std::min(leave, certain && holds[actor] < fewest ? Leave::held : Leave::allowed);
-    }
-  }
-  if (leave == Leave::held) found.clear();
+  Leave leave = rate_leave(whole, at);
+  if (leave == Leave::held) return found;
+  if (whole.workers[actor].may_rest) leave = Leave::allowed;  // flow-spec 49
+  const Leave probe = probe_leave(queue, kWhole, at);
+  if (probe != Leave::held) found = offers_in_turn(queue, at, Asked::next);
+  for (Offer& offer : found) offer.leave = std::min(offer.leave, probe);
+  if (probe != Leave::owed) found.append_range(early_offers(queue, at, by_get));
   for (Offer& offer : found) offer.leave = std::min(offer.leave, leave);
   return found;
 }
@@ -322,6 +293,12 @@ Model::Offers Model::offers(int queue, int actor, int at) const {
 /// Charges a delivery to the rates, the probes and the turns. `seen` says that it has arrived.
 void Model::note_flow_delivery(Copy& copy, bool seen) {
   const int queue = copy.queue, group = key_of(copy);
+  Gate& whole = gate(queue, kWhole);
+  const Leave probe = probe_leave(queue, kWhole, now());
+  const bool is_no_probe =
+      probe != Leave::owed && is_untried(copy) &&
+      ((probe == Leave::held && !gate(queue, group).may_stand_aside) || either());
+  whole.is_pollers_turn = whole.opened != 0 && copy.consumer != 0;
   for (int slot : {group, kWhole}) {
     Gate& own = gate(queue, slot);
     if (own.rate != kUnset) {
@@ -329,19 +306,19 @@ void Model::note_flow_delivery(Copy& copy, bool seen) {
       own.latest = std::max(own.latest, now()) + kRates[own.rate].ms;
       own.sent = now();
     }
-    if (own.opened != 0) note_probe(copy, slot);
+    if (own.opened != 0 && (slot != kWhole || !is_no_probe)) note_probe(copy, slot);
   }
   if (!grouped(queue)) return;
+  gate(queue, group).has_failed |= whole.opened != 0;
   // The other line is next, if it has to wait now.
-  Gate& whole = gate(queue, kWhole);
   const int other_line = is_new(copy) ? kRetryLine : kNewLine;
   whole.line = kUnset;
-  for (int other = 0; other < kWhole && !copy.suspect && whole.streak == 0; ++other) {
+  for (int other = 0; other < kWhole && whole.streak == 0; ++other) {
     if (gate(queue, other).firm && gate(queue, other).line == other_line) whole.line = other_line;
   }
   stand_in(queue, group, kUnset);
   gate(queue, group).may_stand_aside = 0;
-  gate(queue, group).firm = !copy.suspect && !whole.sorting;
+  gate(queue, group).firm = !whole.sorting;
   if (!ordered(queue, group)) return;
   copy.leads = 1;
   if (!seen) return;
@@ -400,18 +377,15 @@ void Model::update_gates(int queue, bool round_ends) {
       if (is_in(copy, queue, Place::ready) && copy.counter > 0) note_sync(copy, false);
     }
   }
-  const bool isolates = flow_setting(queue, isolate) > 0;
-  whole.reorders |= isolates || source != kUnset;
-  if (std::exchange(whole.isolates, isolates) != isolates) {
-    whole.idle_at.fill(now() + kIsolationMs);
-    whole.suspects_since = whole.trial_ends = whole.rivals = {};
-    for (Copy& copy : copies_) {
-      if (copy.queue != queue) continue;
-      copy.suspect = copy.losses = copy.in_round = copy.lone = copy.on_trial = 0;
-      copy.nobodys =
-          copy.delivered && std::ranges::count(consumers_, copy.consumer, &Consumer::id) == 0;
-    }
+  whole.reorders |= source != kUnset;
+  whole.isolates = flow_setting(queue, isolate) > 0;
+  for (Copy& copy : copies_) {
+    if (copy.queue == queue && !whole.isolates) copy.row = {};
   }
+  for (const Consumer& consumer : consumers_)
+    whole.workers[consumer.actor].is_known |= consumer.queue == queue;
+  const int groups = group_count(queue);
+  whole.groups_changed |= std::exchange(whole.groups, groups) != groups;
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;
   change_rate(whole, flow_setting(queue, rate), now());
   if (!has_breaker) forget_streak(queue, kWhole);
@@ -436,7 +410,7 @@ void Model::update_gates(int queue, bool round_ends) {
     if (line != kUnset && whole.opened != 0 && !ordered(queue, group) &&
         std::ranges::any_of(copies_, may_probe))
       line = kNewLine;
-    own.may_stand_aside |= whole.opened != 0 && own.may_have_failed;
+    own.may_stand_aside |= whole.opened != 0 && own.has_failed;
     const bool aside = own.may_stand_aside && line == kNewLine;
     // A raised counter may be known to be durable only when the queue asks, at the group's turn.
     const bool syncs = now() < own.syncs_until ||
@@ -447,7 +421,7 @@ void Model::update_gates(int queue, bool round_ends) {
     if ((!certain && own.firm) || syncs || aside) doubt_place(queue, group);
     own.firm = certain && (own.firm || round_ends);
   }
-  if (round_ends) whole.sorting = whole.syncs_again = whole.trimmed = 0;
+  if (round_ends) whole.sorting = whole.syncs_again = whole.trimmed = whole.groups_changed = 0;
 }
 
 /// After a purge, a start or a change of the grouping, the groups begin anew.
@@ -457,9 +431,11 @@ void Model::forget_groups(int queue) {
     gate(queue, group) = {};
   }
   for (Copy& copy : copies_) copy.leads &= copy.queue != queue;
-  if (gate(queue, kWhole).opened == 0) end_streak(queue, kWhole);
-  gate(queue, kWhole).line = kUnset;
-  gate(queue, kWhole).sorting = 1;
+  Gate& whole = gate(queue, kWhole);
+  if (whole.opened == 0) end_streak(queue, kWhole);
+  whole.evidence = whole.failed_messages = whole.groups_tolerance = 0;
+  whole.line = kUnset;
+  whole.sorting = 1;
 }
 
 bool Model::halts(int queue) const {
@@ -492,9 +468,10 @@ FlowGauges Model::flow_gauges(int queue) const {
   if (!had_flow(queue)) return gauges;
   gauges.breaker = gate(queue, kWhole).opened != 0;
   for (const Copy& copy : copies_)
-    gauges.suspects += copy.suspect && is_member(copy, queue, kWhole);
+    gauges.suspects += copy.row.crashes >= kSuspectCrashes && is_member(copy, queue, kWhole);
+  gauges.resting = may_anybody_rest(queue) && round().gauges[queue].flow.resting;
+  gauges.groups = group_count(queue);
   for (int group = 1; group < kWhole; ++group) {
-    gauges.groups += has_members(queue, group);
     gauges.group_breakers += gate(queue, group).opened != 0;
     gauges.halted += std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
       return copy.due == kHalted && is_member(copy, queue, group);

@@ -209,10 +209,7 @@ Message Model::as_delivered(const Copy& copy) const {
 /// `seen` is null if the delivery did not reach its client.
 bool Model::hand_out(Copy& copy, int actor, const Received* seen, bool inspects) {
   fix_rank(copy);
-  if (had_flow(copy.queue) && !inspects) {
-    note_flow_delivery(copy, seen != nullptr);
-    note_round(copy, actor);
-  }
+  if (had_flow(copy.queue) && !inspects) note_flow_delivery(copy, seen != nullptr);
   copy.taken = 1;
   copy.hid_count = !counts(copy.queue);
   copy.delivered = !inspects;
@@ -237,7 +234,6 @@ bool Model::deliver(int index, int consumer_index) {
   Copy& copy = copies_[index];
   Consumer& consumer = consumers_[consumer_index];
   copy.consumer = consumer.id;
-  copy.holder_serial = consumer.serial;
   const auto seen = round().deliveries.find(consumer.id);
   if (seen != round().deliveries.end() && consumer.delivered < std::ssize(seen->second)) {
     --deliveries_left_;
@@ -266,6 +262,7 @@ bool Model::deliver(int index, int consumer_index) {
 
 bool Model::apply_settlements(int number, int queue) {
   promise(number, queue);
+  begin_loss(number, queue);
   // The order decides which failures open a breaker.
   const auto turn = [&](const Copy& copy) {
     if (number == kUnset) return std::pair<ptrdiff_t, int>();
@@ -301,14 +298,16 @@ void Model::settle(Copy& copy) {
   // A consumer's own delay was accepted while retries were on, so it holds even if they are off
   // now.
   const bool may_wait = retries(queue) || copy.settlement.delay != kUnset;
-  const int delay = may_wait ? retry_delay(copy, copy.counter + 1) : 0;
+  int delay = may_wait ? retry_delay(copy, copy.counter + 1) : 0;
   const Settlement settlement = std::exchange(copy.settlement, {});
   const Verdict verdict = settlement.verdict;
-  bool fails = may_wait && is_delayed(verdict, declared(queue)[Option::type]);
-  const bool free = std::exchange(copy.delivered, 0) && had_flow(queue) &&
-                    note_flow_settlement(copy, settlement, fails);
+  Return how{.delayed = may_wait && is_delayed(verdict, declared(queue)[Option::type])};
+  if (copy.delivered && had_flow(queue)) how = note_flow_settlement(copy, settlement, how.delayed);
+  const bool free = how.free, fails = how.delayed || how.wait > 0 || settlement.delay != kUnset;
+  if (how.wait > 0) delay = std::max(how.delayed ? delay : 0, how.wait);  // flow-spec 28 and 29
+  if (how.wait > 0) copy.counter = copy.stored_counter;  // retry-spec 44
   copy.actor = copy.request = kUnset;
-  copy.consumer = copy.holder_serial = 0;
+  copy.consumer = copy.delivered = 0;
   copy.place = verdict == Verdict::ack ? Place::gone : Place::ready;
   if (verdict == Verdict::ack) note_sync(copy, true);
   if (verdict == Verdict::put_back || verdict == Verdict::ack) return;

@@ -77,7 +77,7 @@ void Model::offer_request(int number, Events& events) const {
 
 /// See flow-spec 40 and 41.
 Model::Offers Model::offers_to_get(const Step& step) const {
-  if (step.verdict() != Verdict::put_back) return offers(step.queue, step.actor, now());
+  if (step.verdict() != Verdict::put_back) return offers(step.queue, step.actor, now(), true);
   Offers found;
   for (int copy : heads(step.queue)) found.push_back({copy});
   return found;
@@ -226,6 +226,8 @@ bool Model::get(int number, int copy) {
   const bool wants_more = progress.succeeded < step.get(Option::count, 1) && !progress.lost_queue;
   const bool saw_more = progress.succeeded < std::ssize(sent.got);
   if (wants_more) queues_[step.queue].last_use = now();
+  if (had_flow(step.queue) && step.actor != kOperator)
+    gate(step.queue, kWhole).workers[step.actor].is_known = 1;
   if (copy == kUnset) {
     const bool may_miss = grouped(step.queue) && gate(step.queue, kWhole).syncs_again &&
                           step.verdict() != Verdict::put_back;
@@ -282,7 +284,6 @@ bool Model::consume(int number) {
   consumers_.push_back({request(number).consumer, step.queue, step.actor,
                         step.get(Option::priority, 0), step.get(Option::prefetch, kNever), no_ack,
                         exclusive});
-  if (had_flow(step.queue)) consumers_.back().serial = ++queues_[step.queue].consumers_added;
   queues_[step.queue].abandoned_by = kUnset;
   return answer(number, "ok");
 }

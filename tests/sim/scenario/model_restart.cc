@@ -104,10 +104,10 @@ std::vector<Copy> Model::on_disk(int lineage) const {
     copy.counter = copy.stored_counter;
     // A death is stored with the count that its letter shows.
     if (copy.place != Place::leaving) copy.last_shown = std::min(copy.last_shown, copy.counter);
-    copy.taken = copy.passed = copy.delivered = copy.suspect = copy.failed = copy.probe =
-        copy.leads = copy.losses = copy.in_round = copy.lone = copy.nobodys = 0;
+    copy.taken = copy.passed = copy.delivered = copy.failed = copy.probe = copy.is_evidence =
+        copy.leads = 0;
     copy.turns = {};
-    copy.on_trial = 0;
+    copy.row = {};
     copy.actor = copy.request = kUnset;
     copy.consumer = copy.targets = copy.found_full = copy.departure = 0;
     copy.may_escape_redrive = copy.place != Place::ready;

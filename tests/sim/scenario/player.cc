@@ -282,7 +282,8 @@ class Player {
                    figure(Figure::breaker_open),
                    figure(Figure::paused),
                    figure(Figure::suspects),
-                   figure(Figure::unsorted)};
+                   figure(Figure::unsorted),
+                   figure(Figure::workers_resting)};
     // The API lists the waiting messages of an internal queue as ready.
     if (queue == kHolding) gauges.delayed += std::exchange(gauges.ready, 0);
     round().counters[queue] = counted_between(std::exchange(numbers_[info->id], n), n);

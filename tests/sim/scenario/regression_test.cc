@@ -105,7 +105,7 @@ TEST_F(Regression, F23_AProbeFindsANewMessageAmongFreeReturnsAfterAPeek) {
                     step(wait, 0, {{ms, 200}})});
 }
 
-TEST_F(Regression, F26_AFreeLossStoresACounterThatWasOnlyInMemory) {
+TEST_F(Regression, F26_AFreeLossForgetsARequeueThatDidNotCount) {
   expect_agreement({step(declare, 0, {isolate}), step(publish), step(get), step(settle), step(get),
                     step(set_override, 0, {{min, 300}}), step(stop)});
 }
@@ -456,6 +456,37 @@ TEST_F(Regression, AFullQueueBehindAnOpenBreakerKeepsRefusingALetter) {
        step(declare, 1, {{dead_letter, 0}, at_least_once}), step(consume), step(publish),
        step(publish), step(settle), step(settle), step(consume), step(wait, 0, {{ms, 400}}),
        step(publish, 1, {ttl}), step(wait, 0, {{ms, 6000}}), step(wait, 0, {{ms, 11000}})});
+}
+
+TEST_F(Regression, F29_OnlyTheMessageThatOutlastsItsCompanionsIsBlamed) {
+  const Step take = step(consume), pass = step(wait, 0, {{ms, 9000}});
+  expect_agreement({step(declare, 0, {{limit, 1}, {dead_letter, 1}, isolate}), step(declare, 1),
+                    step(publish, 0, {{count, 3}}), take, step(cut), take, step(cut), take,
+                    step(settle, 0, {{pick, 1}, multiple, Verdict::ack}), pass, step(cut), take,
+                    pass, step(cut), pass});
+}
+
+TEST_F(Regression, F28_AMessageThatIsSetAsideForgetsARequeueThatDidNotCount) {
+  const Step take = step(consume), begin_counting = step(set_rule, 0, {{min, 2000}});
+  for (int waited_ms : {1, 9000}) {
+    expect_agreement({step(declare, 0, {isolate}), step(publish), take, step(settle), step(cut),
+                      take, step(cut), take, step(wait, 0, {{ms, waited_ms}}), begin_counting,
+                      step(list_waiting), step(settle), step(wait, 0, {{ms, 9000}})});
+  }
+}
+
+TEST_F(Regression, F49_AWorkerThatFailsAloneRestsAndClosesTheQueuesBreaker) {
+  expect_agreement({step(declare, 0, {{min, 300}, {breaker, 2}}), step(publish, 0, {{count, 6}}),
+                    step(consume, 0, {{prefetch, 1}}, 1), step(consume, 0, {{prefetch, 3}}),
+                    step(settle), step(settle), step(settle), step(wait, 0, {{ms, 1000}}),
+                    step(settle), step(settle, 0, {Verdict::ack}), step(cut, 0, {}, 1)});
+}
+
+TEST_F(Regression, F23_AnUntriedGroupAndOneGetNeedNotWaitForAProbe) {
+  expect_agreement({step(declare, 0, {{min, 9000}, {group_by, kByHeader}, {breaker, 1}}),
+                    step(publish, 0, {{count, 4}, {key, 1}}), step(consume, 0, {{prefetch, 1}}),
+                    step(settle), step(publish, 0, {{count, 2}, {key, 2}}), step(settle),
+                    step(get, 0, {{count, 3}}, kOperator), step(wait, 0, {{ms, 1000}})});
 }
 
 }  // namespace

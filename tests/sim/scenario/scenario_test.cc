@@ -63,6 +63,7 @@ void count_flow(const History& history, std::map<std::string, int>& counts) {
     counts["open breaker of a group"] += now.flow.group_breakers;
     counts["open breaker of a queue"] += now.flow.breaker;
     counts["suspect"] += now.flow.suspects;
+    counts["resting worker"] += now.flow.resting;
     counts["free return"] += round.counters[0].free_returns;
     counts["pause with ready messages"] += now.flow.paused && now.ready > 0;
   }

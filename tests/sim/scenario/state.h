@@ -24,6 +24,18 @@ enum class Place {
 /// `forced` is a waiting message that the operator dead-letters.
 enum class Trip { publish, dead_letter, refused, forced, release, redrive };
 
+enum class Loss { none, stop, crash };
+constexpr int kSuspectCrashes = 2;
+
+/// These are the losses of a message since a worker last settled it (flow-spec 26).
+struct Row {
+  int stops = 0, crashes = 0;
+  int crash = 0;        // the number of the latest
+  int unsettled = 0;    // the messages of that crash that no worker has settled, with this one
+  int crashes_now = 0;  // the loss that is being settled is a crash
+  friend auto operator<=>(const Row&, const Row&) = default;
+};
+
 /// A copy is one message in one queue.
 struct Copy {
   int queue = kUnset, life = 0;  // the life tells queues of one name apart
@@ -49,15 +61,10 @@ struct Copy {
   int hid_count = 0;  // it went out while its queue did not count
   int was_uncounted = 0;  // its queue has not counted at some time since its last delivery
   int passed = 0;     // a redrive has read past it
-  int suspect = 0, losses = 0;  // in points
-  int doublings = 0, on_trial = 0, consumers_at_loss = 0,
-      holder_serial = 0;       // see flow-spec 26 and 28
-  int is_implicated = 0, quick_stops = 0, outlasted = 0;
-  int is_explained = 0;        // its queue has blamed a message since it last went out
-  int in_round = 0, lone = 0;  // see flow-spec 27 and 29
-  int nobodys = 0;             // it had no consumer when isolation began (flow-spec 42)
+  Row row;
   int leads = 0;              // it has shown itself to be the oldest of its ordered group
   int failed = 0, probe = 0;  // these have a bit for the breakers of its group and of its queue
+  int is_evidence = 0;        // it has no key, and counts toward opening its queue's breaker
 
   std::array<int, 2> turns{};  // that it has left as the newcomer of those two breakers
 
@@ -103,7 +110,7 @@ struct Queue {
   Definition definition;
   int rule = 0;  // the step that set the retry rule that the queue uses
   int last_use = 0;
-  int active_consumer = 0, consumers_added = 0;
+  int active_consumer = 0;
   int abandoned_by = kUnset;  // its last consumer or its owner has left
   int companion_removed = 0;
   int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
@@ -119,15 +126,30 @@ enum Line { kNewLine, kRetryLine };
 
 /// A queue with flow settings has a gate for each key, and this one for itself.
 constexpr int kWhole = kKeys;
-constexpr int kFirstProbeMs = 100, kIsolationMs = 5000, kPrimePoints = 19, kNewcomerTurns = 2;
+constexpr int kFirstProbeMs = 100, kNewcomerTurns = 2, kBreakerFailuresMax = 3;
 /// `probe_was_old` has this value if there were new messages, but their groups may have been held.
 constexpr int kPerhaps = 2;
+
+/// This is the latest crash of a queue (flow-spec 28).
+struct Crash {
+  int number = 0, actor = kUnset, at = 0;
+  int most = 0;  // crashes in the row of one of its messages
+  int to_set_aside = 0, has_failure = 0;
+};
+
+/// This is what the model knows of a connection (flow-spec 48 and 49).
+struct Worker {
+  int is_known = 0, may_rest = 0;
+  int failures = 0;  // its streak is no longer than this
+};
 
 struct Gate {
   int rate = kUnset, sent = 0;
   int earliest = 0, latest = 0;  // between these the rate allows a full burst again
-  int streak = 0, evidence = 0, failed_groups = 0, failed_messages = 0, has_succeeded = 0;
-  int may_have_failed = 0, may_stand_aside = 0;  // see flow-spec 23
+  int streak = 0;  // new messages go first (flow-spec 20)
+  int failures = 0, failed_messages = 0, evidence = 0;  // of the streak, ever more narrowly
+  int tolerance = 0, has_succeeded = 0;
+  int has_failed = 0, may_stand_aside = 0;  // see flow-spec 23
   int opened = 0;  // 0 while the breaker is closed
   int probes = 0, probe_out = 0, probe_was_old = 0;
   int probed = 0, pause = 0;  // the pause before the next probe counts from `probed`
@@ -137,11 +159,18 @@ struct Gate {
   int syncs_until = 0;        // a delivery may have to wait for a sync until then
   // These are for the whole queue.
   int source = kUnset, order = kNoOrder;
-  int isolates = 0, next_round = 1;
-  std::array<int, kOperator + 1> idle_at{}, room{};  // of each connection
-  std::array<int, kOperator + 1> suspects_since{}, trial_ends{}, rivals{};  // likewise
+  int isolates = 0;
+  Crash crash;
+  std::array<Worker, kOperator + 1> workers{};
+  Worker departed;  // stands for all connections that have ended
+  // These have a bit for each group: those in `evidence`, and those of the `failed_messages`.
+  int evident_groups = 0, failed_groups = 0;
+  int down_before = 0;       // so many groups had open breakers when the streak began
+  int groups_tolerance = 0;  // which the streaks of all groups give
+  int groups = 0, groups_changed = 0;  // so many have messages, and that was not so all this round
+  int is_pollers_turn = 0;             // see flow-spec 22
   int counted = 0;      // the queue counts deliveries
-  int reorders = 0;     // it has had groups or suspects, so its due retries may be in any order
+  int reorders = 0;     // it has had groups, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
   int trimmed = 0;      // its length limit has ended a message in this round
   int sorting = 0;      // deliveries may have had to wait in this round
@@ -151,7 +180,6 @@ struct Consumer {
   int id = 0, queue = 0, actor = 0, priority = 0, prefetch = kNever, no_ack = 0, exclusive = 0;
   int closed = 0;     // its channel is gone, and the queue has not heard of that yet
   int delivered = 0;  // in this round
-  int serial = 0;
 };
 
 struct Progress {
