@@ -55,7 +55,7 @@ class QueueAudit {
 
   void check_lane(Lane& lane) {
     std::array<uint64_t, 4> by_place{};
-    std::array<uint64_t, 3> by_past{};
+    std::array<uint64_t, 2> by_past{};
     const FailureLog log(*lane.log);
     for (auto segment = log.latest_segment(); segment;
          segment = segment->number() > 0 ? log.latest_segment(segment->number() - 1)

@@ -59,6 +59,7 @@ void Client::open(std::shared_ptr<SimLink> link) {
   transacts_ = kind_ == Kind::publisher && percent > 0 && random_.percent(percent);
   if (transacts_) return say(method::TxSelect{});
   if (kind_ == Kind::publisher) return say(method::ConfirmSelect{});
+  if (kind_ >= Kind::worker) scene_.ledger.worker_came(queue_, serial_);
   if (kind_ != Kind::poller) subscribe();
 }
 

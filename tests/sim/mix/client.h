@@ -46,6 +46,7 @@ class Client final : public SimPeer {
   bool work();
   /// Asks for a message, if it is a poller.
   void poll();
+  bool hangs_on(size_t queue) const { return hangs_ && queue == queue_; }
   bool awaits_answer() const { return !link_->ended() && (polling_ || !unconfirmed_.empty()); }
   /// Its connection has ended, so another publisher repeats what is unconfirmed.
   void hand_over();

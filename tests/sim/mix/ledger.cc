@@ -48,6 +48,9 @@ void Ledger::expect(const CopyId& id) {
   copy.arrival = {id.first, message.publisher, message.ids, {moment()}};
   copy.arrival.persistent =
       message.persistent || !message.queue || queue.quorum || queue.keeps_jobs();
+  // What a quorum queue stores while it has no order keeps its priority (flow-spec 8).
+  copy.may_be_late |= queue.quorum && plan_.has(Feature::priorities) &&
+                      (!queue.flow.ordered || doubts(Doubt::flow, id));
   if (!message.queue) copy.arrival.way = queue.fed ? Way::fed : Way::moved;
   if (message.through_wait_queue) copy.arrival.way = Way::moved;
 }
@@ -77,6 +80,13 @@ void Ledger::trimmed(uint64_t offset) {
 bool Ledger::may_be_overdue(const Delivery& delivery) const {
   const uint64_t deadline_ms = plan_.queues[delivery.id.first].deadline_ms;
   return deadline_ms > 0 && now_ms() >= delivery.at_ms + deadline_ms;
+}
+
+/// Such a failure goes back at once (flow-spec 49 and 50). It takes a breaker and a second worker.
+bool Ledger::may_blame_worker(const Delivery& delivery) const {
+  const size_t queue = delivery.id.first;
+  return (plan_.queues[queue].flow.breaker_failures > 0 || doubts(Doubt::flow, delivery.id)) &&
+         workers_.contains(queue) && workers_.at(queue).size() > 1;
 }
 
 void Ledger::delivered(const Delivery& delivery, bool worker_hangs) {
@@ -155,6 +165,7 @@ void Ledger::settled(const Delivery& delivery, Reply reply, uint64_t snooze_ms) 
   if (late || reply == Reply::reject) return;
   const bool free = reply == Reply::snooze;
   if (free) --copy.attempts;
+  if (!free && may_blame_worker(delivery)) return;
   copy.not_before_ms = now_ms() + (free ? snooze_ms : plan_.queues[delivery.id.first].delay_ms);
 }
 
@@ -210,6 +221,7 @@ void Ledger::end_doubts(bool redrives_run) {
 void Ledger::broker_ended() {
   end_requests();
   ++life_;
+  workers_.clear();
   for (uint64_t& departures : departures_) ++departures;
   for (auto& [id, copy] : copies_) {
     const Message& message = message_of(id);

@@ -71,6 +71,7 @@ class Ledger {
   void read_from_stream(uint64_t offset, uint64_t number);
   void delivered(const Delivery& delivery, bool worker_hangs);
   void settled(const Delivery& delivery, Reply reply, uint64_t snooze_ms);
+  void worker_came(size_t queue, uint64_t worker) { workers_[queue].insert(worker); }
   void worker_left(size_t queue, uint64_t worker);
 
   /// A publish or a replay may make this copy, and promised() says that it has.
@@ -103,7 +104,8 @@ class Ledger {
   uint64_t progress_ms() const { return progress_ms_; }
   bool may_be_owed_something() const;
   /// Compares all that the broker lists with the ledger, at the end of a watch.
-  void check_census(const std::vector<FoundMessage>& listed);
+  /// The `excused` queues need not have made progress.
+  void check_census(const std::vector<FoundMessage>& listed, const std::set<size_t>& excused);
 
   // -- Job ids (ledger_jobs.cc)
 
@@ -186,11 +188,13 @@ class Ledger {
   void change(Copy& copy, State state) const;
   bool doubts(Doubt what, const CopyId& id) const;
   bool may_be_overdue(const Delivery& delivery) const;
+  bool may_blame_worker(const Delivery& delivery) const;
   void check_flow(const Delivery& delivery);
   bool is_healthy(const CopyId& id, const Copy& copy) const;
   bool is_queued(const CopyId& id, const FoundMessage& found) const;
+  bool is_set_aside(const CopyId& id, const FoundMessage* found) const;
   void note_listed(const CopyId& id, const FoundMessage& found);
-  void check_progress(const Places& places);
+  void check_progress(const Places& places, const std::set<size_t>& excused);
   void fault(const CopyId& id, const std::string& text);
 
   Moment moment();
@@ -233,6 +237,8 @@ class Ledger {
   std::map<uint64_t, uint64_t> stream_, offsets_;
   std::set<uint64_t> unread_;
   std::vector<uint64_t> departures_;  // Each may have returned deliveries that nobody has seen.
+  /// The workers that have connected since the start, by their queues.
+  std::map<size_t, std::set<uint64_t>> workers_;
   std::set<std::tuple<Doubt, size_t, std::optional<uint64_t>>> doubts_;
   /// The last delivery of an ordered group, by its queue, key and publisher.
   std::map<std::tuple<size_t, uint64_t, uint64_t>, uint64_t> positions_;

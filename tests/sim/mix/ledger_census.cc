@@ -45,6 +45,13 @@ bool Ledger::is_queued(const CopyId& id, const FoundMessage& found) const {
          state_of(found) != MessageState::unacked && found.state != MessageState::moving;
 }
 
+/// Only a message that can have been in two crashes may wait that long.
+bool Ledger::is_set_aside(const CopyId& id, const FoundMessage* found) const {
+  return found && plan_.has(Feature::suspects) && is_in_companion(found->state) &&
+         !found->planned && found->due_ms > found->rejected_ms + kShortAsideMs &&
+         departures_[id.first] >= copies_.at(id).departures_before + 2;
+}
+
 void Ledger::note_listed(const CopyId& id, const FoundMessage& found) {
   Copy& copy = copies_.at(id);
   change(copy, State::present);
@@ -55,7 +62,8 @@ void Ledger::note_listed(const CopyId& id, const FoundMessage& found) {
   if (is_queued(id, found)) seen_live(id, rounds_);
 }
 
-void Ledger::check_census(const std::vector<FoundMessage>& listed) {
+void Ledger::check_census(const std::vector<FoundMessage>& listed,
+                          const std::set<size_t>& excused) {
   if (!unread_.empty())
     report_.fault("the stream's reader does not get " + std::to_string(*unread_.begin()));
   Places places;
@@ -93,10 +101,10 @@ void Ledger::check_census(const std::vector<FoundMessage>& listed) {
   }
   rounds_ += kRoundsUnderWay + 1;
   for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size(); ++i) check_pairs(i, places);
-  check_progress(places);
+  check_progress(places, excused);
 }
 
-void Ledger::check_progress(const Places& places) {
+void Ledger::check_progress(const Places& places, const std::set<size_t>& excused) {
   std::vector<uint64_t> lengths(plan_.queues.size());
   std::set<std::pair<size_t, uint64_t>> blocked_groups;
   for (const auto& [id, found] : places) {
@@ -108,7 +116,8 @@ void Ledger::check_progress(const Places& places) {
     if (is_given_up(*found) ? !just_expired : found->stored_in != queue.name) continue;
     ++lengths[id.first];
     const Copy& copy = copies_[id];
-    if ((is_healthy(id, copy) && !found->halted) || message_of(id).key == 0) continue;
+    const bool may_go = is_healthy(id, copy) && !found->halted && !is_set_aside(id, found);
+    if (may_go || message_of(id).key == 0) continue;
     if (queue.flow.ordered || (queue.flow.group_limit > 0 && copy.held))
       blocked_groups.emplace(id.first, message_of(id).key);
   }
@@ -120,8 +129,8 @@ void Ledger::check_progress(const Places& places) {
         found && queue.flow.breaker_failures > 0 && found->published_ms + kDelayMaxMs > now_ms();
     const bool needs_room = !found || just_entered || found->stored_in != queue.name ||
                             (is_in_companion(found->state) && !queue.flow.grouped);
-    if (!is_healthy(id, copies_[id]) || (found && found->halted) ||
-        blocked_groups.contains({id.first, message_of(id).key}) ||
+    if (!is_healthy(id, copies_[id]) || (found && found->halted) || is_set_aside(id, found) ||
+        excused.contains(id.first) || blocked_groups.contains({id.first, message_of(id).key}) ||
         (needs_room && queue.max_length > 0 && lengths[id.first] >= queue.max_length)) {
       report_.count("messages that were held up for a reason");
       continue;

@@ -152,7 +152,7 @@ uint64_t Plan::bound_ms() const {
   uint64_t longest = 0;
   for (const QueuePlan& queue : queues) {
     uint64_t bound = 3 * kDelayMaxMs;
-    if (queue.flow.suspects) bound += 15'000;  // a round, and a worker that is passed over
+    if (has(Feature::suspects)) bound += kShortAsideMs;  // A wait outlasts the setting.
     if (queue.deadline_ms > 0) bound += 11 * queue.deadline_ms + 3000;  // job-spec 22
     if (queue.wait_ms > 0) bound += kHeldLetterPauseMs;
     if (queue.flow.breaker_failures > 0) bound += 4 * (keys + 1) * kDelayMaxMs;  // probes in turn

@@ -14,6 +14,8 @@ namespace tarry::sim::mix {
 
 inline constexpr const char* kStream = "events";
 inline constexpr uint64_t kDelayMaxMs = 1000, kPlannedMaxMs = 60'000, kHeldLetterPauseMs = 11'000;
+/// A message that is set aside for longer than this is not waited for (flow-spec 28).
+inline constexpr uint64_t kShortAsideMs = 16'000;
 
 /// What a seed turns on or off. With few features on, each of them gets far.
 enum class Feature : uint8_t {
