@@ -86,6 +86,6 @@ def test_a_generated_client_declares_a_queue_sets_a_rule_and_retries(broker: Bro
     (tmp_path / "openapi.json").write_bytes(broker.request("GET", "/api/openapi.json").raw)
     shutil.copy(packages / "use_client.ts", tmp_path)
     run(tools / "validate-api", "openapi.json")
-    run(tools / "swagger-typescript-api", "--path", "openapi.json", "--output", ".", "--name", "client.ts")
-    run(tools / "tsc", "--strict", "--skipLibCheck", "--target", "es2022", "--module", "commonjs", "use_client.ts")
+    run(tools / "swagger-typescript-api", "generate", "--path", "openapi.json", "--output", ".", "--name", "client.ts")
+    run(tools / "tsc", "--strict", "--skipLibCheck", "--target", "esnext", "--module", "commonjs", "use_client.ts")
     run("node", "use_client.js", f"http://127.0.0.1:{broker.http}")

@@ -29,10 +29,7 @@ def documented_resource() -> dict[str, Any]:
 def built(folder: str) -> str:
     need("go")
     program = os.path.join(folder, "policies")
-    place: Any = {"cwd": os.path.join(os.path.dirname(__file__), "rabbit_hole"),
-                  "env": dict(os.environ, GO111MODULE="on", GOFLAGS="-modcacherw -buildvcs=false",
-                              GOCACHE=os.path.join(sources.KEPT, "go"),
-                              GOMODCACHE=os.path.join(sources.KEPT, "go-modules"))}
+    place: Any = {"cwd": os.path.join(os.path.dirname(__file__), "rabbit_hole"), "env": os.environ | sources.GO_MODULES}
     sources.run(["go", "list", "-deps", "."], 300, **place)
     subprocess.run(["go", "build", "-o", program, "."], check=True, timeout=sources.BUILD_S, **place)
     return program

@@ -1,6 +1,6 @@
 """Runs the programs in docs/examples, each from a copy and against a broker of its own.
 
-They get the libraries that the other tests of clients already have, so nothing is installed from their manifests.
+The one in Go is built from its manifest. The others get the libraries that the other tests of clients already have.
 
     tools/test conformance/manual/language_examples.py
 """
@@ -28,7 +28,6 @@ pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 EXAMPLES = Path(ROOT, "docs", "examples")
 BUSY = "the mail server is busy"
 REMINDER_MS = 3000
-GOPATH = "/usr/share/gocode"
 
 
 def build(command: list[str], folder: Path, **environment: str) -> str:
@@ -70,11 +69,12 @@ def java(folder: Path) -> list[str]:
 
 
 def go(folder: Path) -> list[str]:
-    need("go", "gofmt", f"{GOPATH}/src/github.com/rabbitmq/amqp091-go")
+    need("go", "gofmt")
     difference = build(["gofmt", "-d", "."], folder)
     check(not difference, difference)
+    sources.run(["go", "list", "-deps", "."], 300, cwd=folder, env=os.environ | sources.GO_MODULES)
     for command in ["go", "vet", "."], ["go", "build", "-o", "emails", "."]:
-        build(command, folder, GOPATH=GOPATH, GO111MODULE="off", GOFLAGS="", GOCACHE=os.path.join(sources.KEPT, "go"))
+        build(command, folder, **sources.GO_MODULES)
     return ["./emails"]
 
 

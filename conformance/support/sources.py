@@ -31,6 +31,9 @@ SOURCES = {
 # The limits for compiling and for running a suite, and for the whole case. They allow for a busy machine.
 BUILD_S, SUITE_S = 900, 1800
 TIME_LIMIT = pytest.mark.timeout(3600)
+# The variables with which Go keeps modules and compiled packages in KEPT.
+GO_MODULES = {"GO111MODULE": "on", "GOFLAGS": "-modcacherw -buildvcs=false", "GOCACHE": os.path.join(KEPT, "go"),
+              "GOMODCACHE": os.path.join(KEPT, "go-modules")}
 
 
 def run(arguments, seconds, **more):

@@ -12,7 +12,7 @@ import (
 	"os"
 	"strconv"
 
-	rabbithole "github.com/michaelklishin/rabbit-hole/v2"
+	rabbithole "github.com/michaelklishin/rabbit-hole/v3"
 )
 
 func must[T any](value T, err error) T {

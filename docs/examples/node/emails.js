@@ -97,7 +97,7 @@ async function work(channel, jobs) {
     channel.on('close', () => reject(new Error('the channel was closed')));
     channel.consume(QUEUE, async (message) => {
       if (message === null) reject(new Error('the broker cancelled the consumer'));
-      else if ((await handle(channel, message)) && --jobs === 0) resolve();
+      else if ((await handle(channel, message)) && --jobs === 0) resolve(undefined);
     }).catch(reject);
   });
   await channel.close(); // This sends the last acknowledgement before the connection closes.
