@@ -1,11 +1,12 @@
 """Runs the suite that `tools/test --all --cases DIR` names against a broker.
 
-DIR/run.sh gets the broker's ports in AMQP_PORT and HTTP_PORT. It prints a line "PASS|FAIL|SKIP NAME" for each case, and
-ends with the line "cases passed=N ...". The cases that it skips for lack of BROKER_CMD start a broker themselves. They
-are named in a second run, in which BROKER_CMD starts one on the same ports.
+DIR/run.sh gets the broker's ports in AMQP_PORT and HTTP_PORT, and a Python with pika in PYTHON. It prints a line
+"PASS|FAIL|SKIP NAME" for each case, and ends with the line "cases passed=N ...". The cases that it skips for lack of
+BROKER_CMD start a broker themselves. They are named in a second run, in which BROKER_CMD starts one on the same ports.
 """
 import os
 import shlex
+import sys
 
 import pytest
 
@@ -17,7 +18,8 @@ pytestmark = [pytest.mark.clients, pytest.mark.alone, pytest.mark.timeout(0)]
 
 def test(broker, report, pytestconfig):
     def run(*names, **more):
-        environment = {**os.environ, "JOBS": "1", "AMQP_PORT": str(broker.amqp), "HTTP_PORT": str(broker.http), **more}
+        environment = {**os.environ, "PYTHON": sys.executable, "JOBS": "1", "AMQP_PORT": str(broker.amqp),
+                       "HTTP_PORT": str(broker.http), **more}
         output = report.run([os.path.join(pytestconfig.option.cases, "run.sh"), *names], env=environment)
         check("\ncases passed=" in output, "the suite did not come to its end")
 

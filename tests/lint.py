@@ -21,7 +21,7 @@ def lower_the_session():
     pytest.param(part, programs, id=part) for part, programs in {
         "cppcheck": ["cppcheck"],   # It cannot keep two cores busy, so it runs while the other cases do.
         **dict.fromkeys(["changed", "tree", "tests"], ["clang++-22", "clang-tidy-22"]),
-        "scripts": ["flake8", "mypy", "shellcheck", "npm"]}.items()])
+        "scripts": ["shellcheck", "npm"]}.items()])
 def test(part, programs, folder):
     need(*programs)
     lint = Process(folder + "/lint.log")

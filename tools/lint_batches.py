@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Prints the files that clang-tidy must read to check each given source once.
 
   tools/lint_batches.py BUILD_DIR SOURCE...

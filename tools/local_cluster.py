@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env python3
 """Runs etcd and three nodes on this machine until it gets Ctrl-C or SIGTERM. tools/run --cluster calls it.
 
     tools/local_cluster.py BROKER DIRECTORY [FLAGS FOR EACH NODE...]

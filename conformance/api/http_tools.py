@@ -13,7 +13,8 @@ import tempfile
 
 import pika
 import pytest
-from harness import ROOT, Broker, Fail, check, need, quote, skip, steps, until
+from prometheus_client.parser import text_string_to_metric_families
+from harness import ROOT, Broker, Fail, check, need, quote, steps, until
 from sources import run as bounded
 
 pytestmark = pytest.mark.clients
@@ -266,13 +267,9 @@ def curl_examples(world):
 
 
 def prometheus_parses(world):
-    try:
-        from prometheus_client.parser import text_string_to_metric_families as parse
-    except ImportError:
-        skip("python3-prometheus-client is not installed")
     world.admin("declare", "queue", 'name=a "quoted\\name', "durable=true", 'arguments={"x-delayed-retry-min": 1000}')
     for path in ("/metrics", "/metrics/per-object", "/metrics/detailed?family=queue_coarse_metrics&vhost=/"):
-        families = {family.name: family for family in parse(world.get(path))}
+        families = {family.name: family for family in text_string_to_metric_families(world.get(path))}
         check(families, path + " is empty")
         if "detailed" in path:
             continue

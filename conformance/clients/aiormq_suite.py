@@ -4,14 +4,12 @@ out. The plugin of pytest that they want is not in Debian: aiormq/ has the part 
     tools/test conformance/clients/aiormq_suite.py
 """
 import os
-import subprocess
-import sys
 
 import pytest
 
 import pytest_suite
 import sources
-from harness import free_port, skip
+from harness import free_port
 
 pytestmark = [pytest.mark.clients, sources.TIME_LIMIT]
 
@@ -26,8 +24,6 @@ def describe(tree):
 
 
 def test(report, folder, url):
-    if subprocess.run([sys.executable, "-c", "import pamqp, yarl, pytest_asyncio"], stderr=subprocess.DEVNULL).returncode:
-        skip("python3-pamqp, python3-yarl and python3-pytest-asyncio are not all installed")
     tree = sources.unpack("aiormq", folder)
     # Each test comes with and without a name for the connection, and with and without TLS: once will do.
     sources.edit(tree, [("for name, url in amqp_urls.items():", 'for name, url in [("amqp", AMQP_URL)]:')],

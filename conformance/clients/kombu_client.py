@@ -1,4 +1,4 @@
-"""kombu (Debian's) as its users have it. Nothing waits for a time: every wait is for an event, with a deadline.
+"""kombu as its users have it. Nothing waits for a time: every wait is for an event, with a deadline.
 
     tools/test conformance/clients/kombu_client.py
 """

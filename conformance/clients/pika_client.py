@@ -1,4 +1,4 @@
-"""TarryMQ with Debian's pika. Nothing waits for a time: every wait is for an event, with a deadline.
+"""TarryMQ with pika. Nothing waits for a time: every wait is for an event, with a deadline.
 
 Run it with `tools/test conformance/clients/pika_client.py`.
 """

@@ -1,4 +1,4 @@
-"""A real Celery worker (Debian's) against a broker of this script's own.
+"""A real Celery worker against a broker of this script's own.
 
 Nothing waits for a time: every wait is for an event, with a deadline; delays are lower bounds.
 
@@ -228,7 +228,6 @@ def application(url):
 
 @pytest.fixture(scope="module")
 def bench():
-    pytest.importorskip("celery")
     with Broker() as broker, application(broker.url) as tasks:
         bench = Bench(broker, tasks.app, tasks, os.path.join(broker.dir, "ledger"))
         with tasks.app.connection_for_write() as connection:

@@ -35,7 +35,7 @@ def test_the_manual_has_the_lines_and_keys_of_protect(broker: Broker) -> None:
 
 
 def test_the_manual_names_the_pinned_versions() -> None:
-    pins = dict(re.findall(r"(\S+)==(\S+)", Path(ROOT, "conformance", "requirements.txt").read_text()))
+    pins = dict(re.findall(r"(\S+)==(\S+)", Path(ROOT, "tools", "requirements.txt").read_text()))
     pins |= json.loads(Path(ROOT, "conformance", "clients", "npm", "package.json").read_text())["dependencies"]
     pins |= {"nestjs": pins["@nestjs/microservices"], "golevelup": pins["@golevelup/nestjs-rabbitmq"]}
     pins["spring boot"], = re.findall(r"<version>(.*)</version>", (WORKERS / "spring" / "pom.xml").read_text())

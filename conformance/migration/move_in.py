@@ -161,7 +161,6 @@ class Rehearsal:
 
 @pytest.fixture
 def rehearsal(rabbit: RabbitMQ, broker: Broker) -> Iterator[Rehearsal]:
-    pytest.importorskip("celery")
     one = Rehearsal(rabbit, broker.start())
     yield one
     one.end()

@@ -9,7 +9,6 @@ import time
 
 import pytest
 
-import sources
 from harness import DEADLINE_S, Http, until
 from harness.identity_provider import EVERYTHING, Key, bearer, scopes
 from harness.rabbitmq import RabbitMQ
@@ -140,9 +139,7 @@ connection.close()
 """
 
 
-@sources.TIME_LIMIT
-def test_pika_renews_its_token(site, folder):
-    """The pika of Debian 12 is too old for that."""
+def test_pika_renews_its_token(site):
     subprocess.run([sys.executable, "-c", PIKA, str(site.ready().amqp), site.token("read:*/*"), site.token()],
-                   cwd=sources.unpack("pika", folder), check=True, timeout=DEADLINE_S)
+                   check=True, timeout=DEADLINE_S)
     assert [queue["name"] for queue in site.api("queues")] == ["renewed"]

@@ -227,7 +227,7 @@ def test_nonsense_at_the_start_and_later_changes_nothing(site, path):
 def test_tokens_with_many_scopes_have_a_share_of_the_memory(site):
     token = site.ready(memory_limit_bytes=32 << 20).token(
         " ".join(f"read:*/{number}{{team}}" for number in range(200)), team="t" * 150)
-    clients: list = []
+    clients = []
     while not refusal(lambda: clients.append(connect(site, token))):
         assert len(clients) < 60
     assert len(clients) > 20

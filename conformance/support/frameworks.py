@@ -21,9 +21,6 @@ import pika
 
 from harness import DEADLINE_S, ROOT, Process, check, free_ports, need
 
-PYPI = Path(ROOT, "build", "python")  # tools/setup installs conformance/requirements.txt here.
-PYTHON = [sys.executable, "-S"]  # This keeps Debian's packages out.
-
 
 def kind_and_tenant(job: str) -> list[str]:
     return job.split(".")[:2]
@@ -91,13 +88,7 @@ class Framework:
             channel.tx_commit()
 
 
-class FromPypi(Framework):
-    def prepare(self) -> None:
-        need(str(PYPI / "requirements.txt"))
-        self.environment["PYTHONPATH"] = str(PYPI)
-
-
-class TaskQueue(FromPypi):
+class TaskQueue(Framework):
     """Its source is also the sender, which takes one order as JSON from each line of its input and answers "sent"."""
     sender: Process | None = None
 
@@ -115,8 +106,9 @@ class TaskQueue(FromPypi):
     def send(self, jobs: list[str], **options: Any) -> None:
         if not self.sender:
             self.sender = Process(self.folder / "sender.log", self.environment | {"WORKER": "0"})
-            self.sender.spawn([*PYTHON, "-uc", f"import {Path(self.source).stem} as app, shop; shop.serve(app.send)"],
-                              cwd=self.folder, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+            program = f"import {Path(self.source).stem} as app, shop; shop.serve(app.send)"
+            self.sender.spawn([sys.executable, "-uc", program], cwd=self.folder, stdin=subprocess.PIPE,
+                              stdout=subprocess.PIPE, text=True)
             self.cleanup.callback(self.sender.end)
         print(json.dumps({"jobs": jobs, **options}), file=self.sender.process.stdin, flush=True)
         check(self.sender.process.stdout.readline() == "sent\n", "the sender has failed")

@@ -1,12 +1,13 @@
 """The row of Celery."""
 import shlex
+import sys
 
 import framework_columns
 from canvas_columns import (finish_last_failures, last_attempt_in_outage, send_with_last_failures,
                             send_with_passing_failures, start_with_results)
 from framework_columns import columns_with, partial_outage
 from framework_rig import Call, Rig
-from frameworks import PYTHON, TaskQueue
+from frameworks import TaskQueue
 from harness import check
 
 
@@ -73,14 +74,13 @@ def countdown_across_restart(rig: Rig) -> None:
 class Celery(TaskQueue):
     name, source, queue = "celery", "celery_tasks.py", "celery"
     command = ["sh", "-c",
-               f"exec {shlex.join(PYTHON)} -m celery -A celery_tasks worker -c 2 -n w$WORKER --without-mingle"]
+               f"exec {shlex.quote(sys.executable)} -m celery -A celery_tasks worker -c 2 -n w$WORKER --without-mingle"]
     columns = columns_with(broker_killed, dependent_jobs, dependent_jobs_fail, last_attempt_in_outage,
                            pool_process_ends, countdown_across_restart, expired_tasks)
     in_ci = partial_outage, dependent_jobs, dependent_jobs_fail, countdown_across_restart
     window = 10
 
     def prepare(self) -> None:
-        super().prepare()
         self.environment["C_FORCE_ROOT"] = "1"
 
     def holds_jobs(self, queue: str) -> bool:

@@ -1,15 +1,16 @@
 """The rows of the plain clients, which have no retries of their own. Their controls reject in the same way."""
 import os
+import sys
 
 from framework_columns import COLUMNS, always_fails, exits_in_outage, kills_its_worker, slow_crash
-from frameworks import PYTHON, Framework, FromPypi
+from frameworks import Framework
 from harness import need
 from sources import npm_packages
 
 
-class Pika(FromPypi):
+class Pika(Framework):
     name, source = "pika", "pika_worker.py"
-    command = [*PYTHON, source]
+    command = [sys.executable, source]
     in_ci = kills_its_worker, exits_in_outage
     columns = COLUMNS
 

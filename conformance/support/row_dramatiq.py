@@ -1,9 +1,11 @@
 """The row of Dramatiq."""
+import sys
+
 from canvas_columns import (finish_last_failures, last_attempt_in_outage, send_with_last_failures,
                             send_with_passing_failures)
 from framework_columns import columns_with
 from framework_rig import Rig
-from frameworks import PYTHON, TaskQueue
+from frameworks import TaskQueue
 
 
 def dependent_jobs(rig: Rig) -> None:
@@ -24,7 +26,7 @@ def dependent_jobs_fail(rig: Rig) -> None:
 
 class Dramatiq(TaskQueue):
     name, source, queue, dead_letter_queue = "dramatiq", "dramatiq_actors.py", "default", "default.XQ"
-    command = [*PYTHON, "-m", "dramatiq", "dramatiq_actors", "--processes", "1", "--threads", "4"]
+    command = [sys.executable, "-m", "dramatiq", "dramatiq_actors", "--processes", "1", "--threads", "4"]
     columns = columns_with(dependent_jobs, dependent_jobs_fail, last_attempt_in_outage)
     in_ci = dependent_jobs_fail,
     window = 12

@@ -1,23 +1,24 @@
 """The rows of the frameworks that reject a failed job without requeue."""
 import subprocess
+import sys
 
 from framework_columns import COLUMNS, always_fails, total_outage
-from frameworks import PYTHON, Framework, FromPypi
+from frameworks import Framework
 from harness import need, skip
 from row_clients import FromNpm
 
 
-class Faststream(FromPypi):
+class Faststream(Framework):
     name, source = "faststream", "faststream_app.py"
-    command = [*PYTHON, source]
+    command = [sys.executable, source]
     columns = COLUMNS
     in_ci = always_fails,
     window = 10
 
 
-class AioPika(FromPypi):
+class AioPika(Framework):
     name, source = "aio-pika", "aio_pika_worker.py"
-    command = [*PYTHON, source]
+    command = [sys.executable, source]
     columns = COLUMNS
     in_ci = total_outage,
     window = 10

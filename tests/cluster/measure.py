@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tools/python" "$0" "$@"'
 """Measures a cluster on one machine. It checks nothing, and is not part of tools/test.
 
     [TARRYMQ=build/release/tarrymq] tests/cluster/measure.py [PART...]

@@ -412,8 +412,8 @@ class Player:
         if not reader.no_ack:
             channel.held[event.tag] = Held(reader.queue, body_of(event), event.consumer,
                                            properties.get("x-acquired-count", 0), properties.get("x-delivery-count", 0))
-        source = ("consumer", event.consumer) if event.consumer else ("get", f"from {reader.queue}")
-        self.seen[Source(*source, reader.queue)].append(self.shown({
+        kind, name = ("consumer", event.consumer) if event.consumer else ("get", f"from {reader.queue}")
+        self.seen[Source(kind, name, reader.queue)].append(self.shown({
             "body": body_of(event), "exchange": event.exchange, "key": event.key,
             "redelivered": event.redelivered, **properties}))
 

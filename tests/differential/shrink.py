@@ -33,7 +33,7 @@ def plainer_steps(step: Step) -> Iterator[Step]:
                     continue
                 ends_retries = key.endswith(("retry-type", "retry-min"))
                 rest = {name: value[name] for name in value if name != key and not (ends_retries and "retry-" in name)}
-                yield dataclasses.replace(step, **{field.name: rest})
+                yield dataclasses.replace(step, **{field.name: rest})  # type: ignore[arg-type]
         elif default is not dataclasses.MISSING and value != default and field.name != "size":
             yield dataclasses.replace(step, **{field.name: default})
     if isinstance(step, Publish):

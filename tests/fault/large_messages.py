@@ -383,9 +383,10 @@ CASES: dict[str, Callable[[Broker], None]] = {
     "a million publishes are committed": functools.partial(long_commit, count=MB, size=100),
     "an interrupted transaction leaves all or nothing": interrupted_transactions,
 }
-TIMED = {f"timed commit of {count} x {size} bytes": functools.partial(long_commit, count=count, size=size, timed=True)
-         for count, size in ((MB, 100), (10 * MB, 100), (40_000, 100_000), (4_000, MB), (40, 100 * MB))
-         if parameter("full_size", 0)}
+TIMED: dict[str, Callable[[Broker], None]] = {
+    f"timed commit of {count} x {size} bytes": functools.partial(long_commit, count=count, size=size, timed=True)
+    for count, size in ((MB, 100), (10 * MB, 100), (40_000, 100_000), (4_000, MB), (40, 100 * MB))
+    if parameter("full_size", 0)}
 
 
 @cases({**CASES, **TIMED}, marks=dict.fromkeys(TIMED, pytest.mark.alone))

@@ -47,6 +47,8 @@ def pytest_configure(config):
     else:
         config.shared_folder = None
         config.pluginmanager.register(Summary(GROUPS, config.option.verdicts, in_ci=bool(os.environ.get("CI"))))
+    # The manual's programs use BlockingConnection, and the cases compare what they print.
+    os.environ["PYTHONWARNINGS"] = "ignore:BlockingConnection is deprecated:DeprecationWarning"
     hard = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard, hard))
     # A shell starts a background job with SIGINT ignored, and the programs under test would inherit that.

@@ -56,7 +56,7 @@ def shows(broker: Broker, queue: str, **expected: object) -> Any:
         listed.update(broker.api(path(queue)))
         return all(listed.get(name) == value for name, value in expected.items())
 
-    until(matches, lambda: f"{queue} shows { {name: listed.get(name) for name in expected} }, not {expected}")
+    until(matches, lambda: f"{queue} shows {({name: listed.get(name) for name in expected})}, not {expected}")
     return listed
 
 

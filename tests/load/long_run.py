@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tools/python" "$0" "$@"'
 """Minutes of everything at once leave nothing behind, and the broker then ends cleanly.
 
     tests/load/long_run.py --broker build/release/tarrymq [--seconds 300] [--broker-args ARGS] [--api]

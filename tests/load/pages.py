@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tools/python" "$0" "$@"'
 """How long pages of many things take over HTTP: below 100 ms each is the goal.
 
   tests/load/pages.py [--broker build/release/tarrymq] [--queues 10000] [--waiting 1000000] [--limit-ms MS]

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tools/python" "$0" "$@"'
 """Checks that a build opens the data of every release.
 
     tools/test tests/released/check.py
@@ -176,8 +176,9 @@ def check_clean(report: Report, bin_dir: str, data: str, expected: Object, resto
                                   pika.BasicProperties(delivery_mode=2, message_id=entry["id"]))
         for entry in expected["queues"]:
             where = f"{entry['vhost']} {entry['name']}"
-            link = links.get(entry["vhost"]) or links.setdefault(entry["vhost"], connect(broker, entry["vhost"]))
-            channel = link.channel()
+            if entry["vhost"] not in links:
+                links[entry["vhost"]] = connect(broker, entry["vhost"])
+            channel = links[entry["vhost"]].channel()
             if "with" in entry:  # a redrive is moving them from one to the other
                 found = read_queue(channel, entry["name"]) + read_queue(channel, entry["with"])
                 report.that(
@@ -276,8 +277,6 @@ def check_killed(report: Report, bin_dir: str, data: str, expected: Object) -> N
 
 def unpack(archive: str, into: str) -> str:
     with tarfile.open(archive) as tar:
-        # Debian 12's type stubs do not know this attribute. Without it, Debian 13's Python prints a warning.
-        setattr(tar, "extraction_filter", getattr(tarfile, "data_filter", None))
         tar.extractall(into)
     return into + "/data"
 

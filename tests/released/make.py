@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "$(dirname "$0")/../../tools/python" "$0" "$@"'
 """Writes the fixtures of a release into tests/released/NAME, or into NAME if that is an absolute path.
 
     tests/released/make.py BIN_DIR NAME [WORK_DIR]

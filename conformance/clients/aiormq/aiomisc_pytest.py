@@ -56,8 +56,8 @@ class TCPProxy:
 
 
 @pytest.fixture
-def loop(event_loop):
-    return event_loop
+async def loop():
+    return asyncio.get_running_loop()
 
 
 @pytest.fixture

@@ -25,11 +25,13 @@ if "REDIS_URL" in os.environ:
 
 
 def work(job: str, tenant: str = "") -> None:
-    handle(job, CurrentMessage.get_current_message().options.get("retries", 0) + 1)
+    message = CurrentMessage.get_current_message()
+    assert message
+    handle(job, message.options.get("retries", 0) + 1)
 
 
 for kind in "charge", "mail":
-    dramatiq.actor(work, actor_name=kind, **OPTIONS)
+    dramatiq.actor(actor_name=kind, **OPTIONS)(work)
 
 
 @dramatiq.actor

@@ -10,7 +10,7 @@ url = os.environ["AMQP_URL"]
 broker = RabbitBroker(url, default_channel=Channel(prefetch_count=10))  # printed[0]
 
 
-@broker.subscriber(RabbitQueue("orders", arguments=ARGUMENTS))
+@broker.subscriber(RabbitQueue("orders", arguments=ARGUMENTS))  # type: ignore[call-overload]
 async def work(body: bytes, message: RabbitMessage) -> None:
     await handle_async(body.decode(), message.headers)
 
