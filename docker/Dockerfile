@@ -4,8 +4,10 @@
 #   docker build -f docker/Dockerfile -t tarrymq .
 #   docker run -p 5672:5672 -p 15672:15672 -v tarrymq-data:/var/lib/tarrymq -e TARRYMQ_DEFAULT_PASSWORD=... tarrymq
 FROM debian:12 AS build
+COPY --from=mambaorg/micromamba:2 /bin/micromamba /usr/local/bin/
 WORKDIR /src
 COPY . .
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates && .ci/toolchains cmake python
 # Debian removes a package from its archive when a newer version replaces it, so the pins are renewed.
 RUN tools/setup static && tools/release pin && tools/release root
 

@@ -38,12 +38,27 @@ jobs:
         with:
           fetch-depth: 0  # tools/lint compares with main.
           persist-credentials: false
-      # tools/setup gets RabbitMQ, Helm and Kubernetes with micromamba. The rest, including Node.js, is Debian's.
+      # GCC, CMake, Python, RabbitMQ, Redis, Helm and Kubernetes come with micromamba.
       - uses: mamba-org/setup-micromamba@v3
         with:
           micromamba-binary-path: /usr/local/bin/micromamba
           init-shell: none
           generate-run-shell: false
+      - run: .ci/toolchains gcc cmake python
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
+      - uses: actions/setup-go@v6
+        with:
+          go-version: "1.27"
+          cache: false
+      - uses: actions/setup-java@v5
+        with:
+          distribution: temurin
+          java-version: 25
+      - uses: stCarolas/setup-maven@v5
+        with:
+          maven-version: 3.10.3
       - run: .ci/run
 
   readme:
@@ -67,6 +82,12 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v3
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+          generate-run-shell: false
+      - run: .ci/toolchains gcc cmake python
       - name: Run tools/run and tools/test as that user
         run: |
           cp -a . ~reader/tarrymq
