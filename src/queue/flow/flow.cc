@@ -434,6 +434,9 @@ bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& endin
   if (is_explained) return had_rested;
   const bool is_spared = workers_.note_failure(worker, message, ending);
   if (worker.rests() && is_alone && breaker_.is_open()) close_breaker();
+  // It would rest if it were not the last one.
+  if (!is_spared && !breaker_.is_open() && (worker.was_named || worker.host->was_named))
+    open_breaker();
   return is_spared;
 }
 

@@ -106,13 +106,14 @@ void Workers::note_successes(Worker& worker, uint64_t count) {
   if (!std::exchange(worker.has_succeeded, true) && worker.host->failures > streak) {
     survey_unless_current();  // The streak of its host is its own if it has replaced that worker.
     const Worker* failer = find(worker.host->connection);
-    if (!failer || !failer->is_subscribed) streak = worker.host->failures;
+    if (!failer || !is_present(*failer, worker.host.get())) streak = worker.host->failures;
   }
   usual_.note_successes(settings(), streak, count);
   for (Party* party : {static_cast<Party*>(&worker), worker.host.get()}) {
     if (party->breaker.is_open()) review_ms_ = 0;
     party->breaker.note_successes(settings(), std::exchange(party->failures, 0), count);
     party->in_a_row = party->jobs = 0;
+    party->was_named = false;
   }
 }
 
@@ -211,14 +212,15 @@ void Workers::review() {
     if (Worker* worker = find(consumer.request.from.connection)) tell(consumer, *worker);
   }
   failing_.clear();
-  const auto name = [this](const Party& party) {
-    if (party.breaker.probes() >= kProbesOfProof && proven_ms_ >= party.breaker.opened_ms() &&
-        party.jobs >= settings().breaker_failures &&
-        party.failures >= party.breaker.threshold(settings()) + kProbesOfProof)
-      failing_.insert(party.name);
+  const auto name = [this](Party& party) {
+    party.was_named |= party.breaker.probes() >= kProbesOfProof &&
+                       proven_ms_ >= party.breaker.opened_ms() &&
+                       party.jobs >= settings().breaker_failures &&
+                       party.failures >= party.breaker.threshold(settings()) + kProbesOfProof;
+    if (party.was_named && party.breaker.is_open()) failing_.insert(party.name);
   };
   for (const auto& [address, host] : hosts_) name(*host);
-  for (const auto& [connection, worker] : workers_) {
+  for (auto& [connection, worker] : workers_) {
     if (is_present(worker)) name(worker);
   }
 }

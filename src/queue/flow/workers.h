@@ -28,6 +28,7 @@ class Workers {
     uint32_t failures = 0;   // that count toward its streak
     uint32_t in_a_row = 0;   // failures of any sort
     uint32_t jobs = 0;       // those of them whose message differed from the previous one
+    bool was_named = false;  // since its last success
   };
   struct Worker : Party {
     std::shared_ptr<Party> host;
