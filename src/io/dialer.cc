@@ -156,8 +156,8 @@ Result<TlsContext::Made, std::string> open_client_tls(const ClientTlsFiles& file
            (" = \"" + files.ca + "\": cannot read PEM certificates: " + tls_error_text());
   }
   if (files.cert.empty()) return context;
-  const std::string error = use_certificate(context.get(), files.cert_name, files.cert,
-                                            files.key_name, files.key, files.passphrase);
+  std::string error = use_certificate(context.get(), files.cert_name, files.cert,
+                                      files.key_name, files.key, files.passphrase);
   if (!error.empty()) return error;
   return context;
 }

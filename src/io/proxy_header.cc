@@ -35,7 +35,7 @@ std::optional<uint16_t> port_in(std::string_view text) {
 
 std::optional<proxied_ip::address> address_in(std::string_view text, bool v6) {
   boost::system::error_code ec;
-  const auto address = proxied_ip::make_address(std::string(text), ec);
+  auto address = proxied_ip::make_address(std::string(text), ec);
   if (ec || address.is_v6() != v6 || text.find('%') != std::string_view::npos) return std::nullopt;
   return address;
 }

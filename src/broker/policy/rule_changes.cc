@@ -131,7 +131,7 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
         "retry keys and consumer-disconnected-timeout need the cluster format 17; run tarrymqctl "
         "cluster finish-upgrade once all nodes have this version");
   }
-  const auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
+  auto present = present_rule(core, PolicyKind{for_operators}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   auto policy = refuse_if_slow(core, check_policy(std::move(info), for_operators));
   // A usual policy is still taken, because it may be what an operator needs to free memory.
@@ -141,7 +141,7 @@ Result<SharedPolicy, PeerError> prepare_policy(const Core& core, PolicyInfo info
 }
 
 Result<SharedRetryRule, PeerError> prepare_retry_rule(const Core& core, RetryRuleInfo info) {
-  const auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
+  auto present = present_rule(core, RetryRuleKind{}, info.vhost, info.name);
   if (present && definition::value_of(present->info) == definition::value_of(info)) return present;
   auto rule = refuse_if_slow(core, check_retry_rule(std::move(info)));
   if (rule && !present && !definitions_may_grow())

@@ -35,7 +35,7 @@ Result<std::string, PeerError> name_prefix(const std::string& vhost, const Field
   constexpr size_t kPrefixBytesMax = 64;
   const FieldValue* value = arguments.find("x-name-prefix");
   if (!value) return std::string("amq.gen-");
-  const std::string text = value->text() ? without_line_ends(*value->text()) : "";
+  std::string text = value->text() ? without_line_ends(*value->text()) : "";
   if (!text.empty() && text.size() <= kPrefixBytesMax && !is_reserved_name(text)) return text;
   return invalid_argument("x-name-prefix", queue_named("", vhost),
                           "expected 1 to " + std::to_string(kPrefixBytesMax) +
