@@ -512,8 +512,9 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   if (!(has_succeeded_ && (ending.retried || (group.had_failed && settings().takes_turns))) &&
       std::ranges::count(streak_, group.identity) == 0)
     streak_.push_back(group.identity);
-  const bool all_fail = counts.groups > 1 && streak_.size() + down_before_ >= counts.groups &&
-                        streak_.size() > size_t{settings().takes_turns} && failed_.size() >= enough;
+  const bool all_fail = streak_.size() + down_before_ >= counts.groups + counts.without_key &&
+                        counts.groups > 1 && failed_.size() >= enough &&
+                        streak_.size() > size_t{settings().takes_turns};
   if (saves || all_fail || streak_.size() >= enough) open_breaker();
   return spared || saves;
 }
