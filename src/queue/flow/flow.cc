@@ -420,13 +420,13 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
 bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& ending) {
   const bool had_rested = worker.rests();
   const bool is_successor =
-      worker.host == only_host_ && !worker.has_succeeded && worker.in_a_row == 0;
+      worker.host == only_host_.lock() && !worker.has_succeeded && worker.in_a_row == 0;
   if ((failed_.empty() && !breaker_.is_open()) || is_successor) {
     only_failer_ = worker.connection;
     only_host_ = worker.host;
   }
-  const bool is_alone = only_host_ && only_failer_ == worker.connection;
-  if (!is_alone && !had_rested) only_host_ = nullptr;
+  const bool is_alone = !only_host_.expired() && only_failer_ == worker.connection;
+  if (!is_alone && !had_rested) only_host_.reset();
   bool is_explained = breaker_.is_open() && !is_alone;
   with_groups([&](Groups& groups) {
     is_explained |= groups.turns().is_down(message, ending.at_limit || is_alone);

@@ -161,7 +161,7 @@ class Flow {
   bool has_succeeded_ = false;    // since the breaker was last open
   bool seeks_evidence_ = false;   // New messages go first (flow-spec 20).
   ConnectionId only_failer_;      // in that streak, if the next is set
-  std::shared_ptr<Workers::Party> only_host_;
+  std::weak_ptr<Workers::Party> only_host_;
   uint64_t down_before_ = 0;      // the groups whose breakers were open when it began
   bool is_pollers_turn_ = false;  // The latest probe went to a subscriber.
   bool groups_have_newcomer_ = false;

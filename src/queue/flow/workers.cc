@@ -233,7 +233,7 @@ void Workers::prepare() {
     if (!worker.rests()) continue;
     consumers_.allow(*it, 0);
     // The consumer that could have taken the probe may have left.
-    if (probe_ms(worker) == 0) review_ms_ = std::min(review_ms_, surveyed_ms_ + 1);
+    review_ms_ = std::min(review_ms_, std::max(probe_ms(worker), surveyed_ms_ + 1));
   }
   entered_ = consumers_.added_count();
   if (review_ms_ <= queue_.now_ms()) review();
