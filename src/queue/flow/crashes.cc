@@ -5,9 +5,8 @@
 namespace tarry {
 namespace {
 
-constexpr uint64_t kSameMomentMs = 1000;
-constexpr uint64_t kQuickStopMs = 5000, kStopsOfACrash = 20, kQuickStopWeight = 4;
-constexpr uint64_t kSuspectCrashes = 2, kBlamedCrashes = 3;
+constexpr uint64_t kSameMomentMs = 1000, kQuickStopMs = 5000, kQuickStopWeight = 4;
+constexpr uint64_t kStopsOfACrash = 20, kSuspectCrashes = 2, kBlamedCrashes = 3;
 constexpr uint64_t kFirstAsideMs = 1000, kAsideDoublingsMax = 16;
 constexpr uint64_t kRestartMsMax = 60'000, kLostWorkMsMax = 1'800'000;
 
@@ -16,12 +15,12 @@ uint64_t doublings_for(uint64_t ms) { return std::bit_width(3 * ms / 2 / kFirstA
 
 }  // namespace
 
-bool Crashes::is_crash(Row& row, bool by_get) const {
+bool Crashes::is_crash(uint64_t message, Row& row, bool by_get) const {
   if (!loss_.is_orderly) return true;
   // Without this mark, nothing tells a poller that exits on a job from somebody who looks at it.
   if (by_get && loss_.settled_ms != 0) row.by_poller = 1;
   if (loss_.settled_ms != 0 && loss_.settled_ms + kSameMomentMs > loss_.since_ms) return false;
-  if (by_get && !row.by_poller) return false;
+  if ((by_get && !row.by_poller) || stopped_.find(message)) return false;
   const bool is_quick = queue_.now_ms() < loss_.since_ms + kQuickStopMs;
   row.stops = std::min(row.stops + (is_quick ? kQuickStopWeight : 1), kStopsOfACrash);
   return row.stops == kStopsOfACrash;
@@ -31,13 +30,16 @@ void Crashes::begin_loss(const Loss& loss, std::span<const SettleRun> runs) {
   bool goes_on = loss.connection == loss_.connection && queue_.now_ms() < lost_ms_ + kSameMomentMs;
   loss_ = loss;
   lost_ms_ = queue_.now_ms();
+  if (lost_ms_ >= stopped_ms_ + kSameMomentMs) stopped_ = {};
+  if (stopped_.empty()) stopped_ms_ = lost_ms_;
   uint64_t most = 0;
   with_most_ = 0;
   for (const SettleRun& one : runs) {
     for (uint32_t i = 0; i < one.run.count; ++i) {
-      Row row = row_of(message_id(one.lane, one.run.first) + i);
+      const uint64_t message = message_id(one.lane, one.run.first) + i;
+      Row row = row_of(message);
       goes_on &= row.crash != latest_;
-      if (!is_crash(row, one.consumer == ConsumerId{}) || row.crashes + 1U < most) continue;
+      if (!is_crash(message, row, !one.consumer.value) || row.crashes + 1U < most) continue;
       with_most_ = row.crashes + 1U == most ? with_most_ + 1 : 1;
       most = row.crashes + 1U;
     }
@@ -49,14 +51,13 @@ void Crashes::begin_loss(const Loss& loss, std::span<const SettleRun> runs) {
   }
   // A serial worker dies of its oldest delivery. For any other, the suspects are halved.
   to_wait_ = most > kSuspectCrashes ? (with_most_ + 1) / 2 : most == kSuspectCrashes;
-  if (most <= most_) to_wait_ = 0;
-  most_ = std::max(most_, most);
+  if (most <= std::exchange(most_, std::max(most_, most))) to_wait_ = 0;
 }
 
 Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get, bool in_outage) {
   Row row = row_of(message);
   Verdict verdict;
-  if (is_crash(row, by_get)) {
+  if (is_crash(message, row, by_get)) {
     const Crash before = row.crash != 0 ? crashes_.at(row.crash) : Crash();
     Crash& crash = crashes_[latest_];
     crash = {lost_ms_, crash.rows + 1, crash.uncleared + 1};
@@ -81,7 +82,10 @@ Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get, bool in_outag
     const bool is_last = verdict.stands_for_crash && to_wait_ > 0;
     if (is_chosen || verdict.counts)
       verdict.wait_ms = static_cast<uint32_t>(kFirstAsideMs << row.doublings << is_last);
+  } else if (most_ == 0 && suspects_ > 0 && row.stops > row_of(message).stops) {
+    verdict.stands_for_stop = !std::exchange(has_spokesman_, true);
   }
+  if (loss_.is_orderly && lost_ms_ >= loss_.since_ms + kQuickStopMs) stopped_.set(message);
   if (const auto word = std::bit_cast<uint64_t>(row)) rows_.set(message, word);
   return verdict;
 }
@@ -106,12 +110,6 @@ void Crashes::follow(const Lanes& lanes, uint64_t message) {
   const Position position = position_of_message(message);
   const Lane* lane = lanes.find_live(lane_of_message(message), position);
   if (!lane || lane->log->state_of(position) == RecordState::ended) forget(message, false);
-}
-
-void Crashes::clear() {
-  rows_ = {};
-  crashes_.clear();
-  suspects_ = 0;
 }
 
 }  // namespace tarry

@@ -25,7 +25,7 @@ class Crashes {
   };
   struct Verdict {
     bool stands_for_crash = false;  // One message of each crash does, for the breakers.
-    bool counts = false;
+    bool stands_for_stop = false, counts = false;  // The first is for a streak (flow-spec 18).
     uint32_t wait_ms = 0;
   };
 
@@ -44,7 +44,7 @@ class Crashes {
   void follow_all(const Lanes& lanes) {
     rows_.for_each([&](uint64_t message) { follow(lanes, message); });
   }
-  void clear();
+  void clear() { rows_.for_each([&](uint64_t message) { forget(message, false); }); }
 
  private:
   /// The losses of one message since a worker last settled it. Neighbours mostly have the same.
@@ -63,13 +63,14 @@ class Crashes {
 
   Row row_of(uint64_t message) const { return std::bit_cast<Row>(rows_.find(message).value_or(0)); }
   /// Notes a stop in the row. Returns true if the present loss is a crash for this message.
-  bool is_crash(Row& row, bool by_get) const;
+  bool is_crash(uint64_t message, Row& row, bool by_get) const;
   void leave_crash(const Row& row, bool is_cleared);
 
   const QueueContext& queue_;
   SparseMap rows_;  // by message_id()
   std::unordered_map<uint32_t, Crash> crashes_;
-  uint64_t suspects_ = 0;
+  SparseMap stopped_;  // Workers that stop together hand these on to each other.
+  uint64_t suspects_ = 0, stopped_ms_ = 0;
 
   // These are about the latest crash. Each channel of a connection may report its part separately.
   Loss loss_;

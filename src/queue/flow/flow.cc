@@ -400,7 +400,8 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
     of_worker.failure = verdict.counts || verdict.stands_for_crash;
     ending.lost = !verdict.counts;  // A blamed crash is a failure like any other.
     // In a streak, each worker that exits may have different messages.
-    ending.failure = of_worker.failure && (how.delayed || verdict.wait_ms > 0 || !failed_.empty());
+    ending.failure = (of_worker.failure || verdict.stands_for_stop) &&
+                     (how.delayed || verdict.wait_ms > 0 || !failed_.empty());
     ending.at_limit = of_worker.at_limit = ending.at_limit && verdict.counts;
   } else if (ending.by_consumer && !rested) {
     crashes_.forget(message, true);

@@ -471,8 +471,7 @@ void GroupTurns::close_breakers() {
 
 void GroupTurns::set_purging(std::string_view key, bool purging) {
   const uint64_t hash = index_.hash_of(key);
-  purging_.erase(hash);
-  if (purging) purging_.insert(hash);
+  purging ? void(purging_.insert(hash)) : void(purging_.erase(hash));
   if (const Ref ref = index_.find_group(key, hash)) review(ref);
 }
 
