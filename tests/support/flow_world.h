@@ -102,8 +102,9 @@ class FlowWorld : public QueueWorld {
     return seen();
   }
   /// Gets messages until there is none, or `most` of them, and leaves them unacknowledged.
-  std::string gets(int most = 1000, uint64_t connection = 0) {
-    return ask(most, [&] { queue_->get(false, from(connection), ++token_); });
+  /// Without a host, the one who asks is no worker, like the HTTP API.
+  std::string gets(int most = 1000, uint64_t connection = 0, std::string_view host = {}) {
+    return ask(most, [&] { queue_->get(false, from(connection), ++token_, host); });
   }
   /// Gets and acknowledges one message after the other.
   std::string drain() {
@@ -157,10 +158,14 @@ class FlowWorld : public QueueWorld {
     word.permanent = permanent;
     return word;
   }
-  /// The consumer's channel ends.
+  /// The consumer's channel ends, and gives back its oldest delivery first.
   std::string lose(uint64_t id, Outcome outcome = Outcome::channel_closed) {
+    std::map<uint64_t, std::string> by_age;
+    for (const auto& [name, got] : out_) {
+      if (got.consumer.value == id) by_age[numbers_.at(name)] = name;
+    }
     std::string names;
-    for (const auto& [name, got] : out_) append(names, got.consumer.value == id ? name : "");
+    for (const auto& [number, name] : by_age) append(names, name);
     on_shard([&] {
       queue_->cancel(ConsumerId(id), here(), ++token_);
       end_here(outcome, names);
@@ -253,6 +258,7 @@ class FlowWorld : public QueueWorld {
  private:
   std::string hold(const Got& got) {
     out_[got.body] = got;
+    numbers_[got.body] = ++delivered_;
     EXPECT_TRUE(got.redelivered || got.counter == 0) << got.body;
     return got.redelivered ? got.body + "/" + std::to_string(got.counter) : got.body;
   }
@@ -267,6 +273,9 @@ class FlowWorld : public QueueWorld {
     }
     return list;
   }
+
+  std::map<std::string, uint64_t> numbers_;  // of the latest delivery of each message
+  uint64_t delivered_ = 0;
 };
 
 }  // namespace tarry::test

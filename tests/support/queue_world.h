@@ -116,8 +116,9 @@ struct Got {
   uint64_t published_ms = 0;
   std::string last_error = {};
   uint32_t failures = 0;
+  MessageRole role = MessageRole::job;
 
-  SettleRun run() const { return {{position, 1}, lane, counter, consumer, body.size()}; }
+  SettleRun run() const { return {{position, 1}, lane, counter, consumer, body.size(), role}; }
   FieldTable headers() const {
     auto view = PropertiesView::parse(as_bytes(header));
     if (!view || view->headers.empty()) return {};
@@ -128,6 +129,7 @@ struct Got {
 inline Got copy_of(ConsumerId consumer, const Delivery& d) {
   Got got;
   got.consumer = consumer;
+  got.role = d.role;
   const RouteParts route = split_route(d.record.route);
   got.exchange = route.exchange;
   got.key = route.routing_key;

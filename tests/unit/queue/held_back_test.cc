@@ -96,7 +96,7 @@ TEST_F(HeldBack, F38_APausedQueueKeepsNoCreditOfAChannel) {
 }
 
 /// Each case runs with each way to hold the messages of "a" back from a consumer that has room.
-enum class HeldBy : uint8_t { pause, group_pause, order, limit, rate, breaker, suspect };
+enum class HeldBy : uint8_t { pause, group_pause, order, limit, rate, breaker, rest };
 
 class HeldByEach : public HeldBack, public ::testing::WithParamInterface<HeldBy> {
  protected:
@@ -106,22 +106,25 @@ class HeldByEach : public HeldBack, public ::testing::WithParamInterface<HeldBy>
     if (by == HeldBy::order) use_groups(GroupOrder::keep);
     if (by == HeldBy::limit) flow_.group_limit = 1;
     if (by == HeldBy::rate) flow_.rate = Rate{1, 60'000};
-    flow_.breaker_failures = by == HeldBy::breaker;
-    flow_.isolate_suspects = by == HeldBy::suspect;
+    flow_.breaker_failures = by == HeldBy::breaker || by == HeldBy::rest;
     apply();
+    if (by == HeldBy::rest) {  // The last worker never rests, so a busy one is needed.
+      work(2, 1);
+      send("b0");
+    }
     work(1);
     send("a0");
     seen();
     if (by == HeldBy::pause) pause();
     if (by == HeldBy::group_pause) pause_group("a");
     if (by == HeldBy::breaker) nack("a0");
-    if (by == HeldBy::suspect) end(Outcome::timed_out, "a0");
+    if (by == HeldBy::rest) tell("a0", word("", 1000));
   }
 };
 INSTANTIATE_TEST_SUITE_P(ByEachRule, HeldByEach,
                          ::testing::Values(HeldBy::pause, HeldBy::group_pause, HeldBy::order,
                                            HeldBy::limit, HeldBy::rate, HeldBy::breaker,
-                                           HeldBy::suspect));
+                                           HeldBy::rest));
 
 TEST_P(HeldByEach, F39_TheyAreReadyAndExpireOnTime) {
   hold_back();
@@ -396,17 +399,25 @@ TEST_F(HeldBack, F42_DueRetriesAndSuspectsSurviveEverySwitch) {
   apply();
   send_all_states();
   end(Outcome::channel_closed, "a1");
+  EXPECT_EQ(gets(2), "c1/1 a1/0");
+  end(Outcome::not_delivered, "c1");
+  end(Outcome::channel_closed, "a1");
+  const auto expect_deliverable = [this](Names names) {
+    apply();
+    EXPECT_EQ(figure(Figure::suspects), 1u);
+    const std::string got = gets();
+    EXPECT_EQ(sorted(got), names);
+    end(Outcome::not_delivered, got);
+  };
+  const std::string all = "a2 b2 c1/1 c2 d1/1 d2";
   for (const GroupOrder order : {GroupOrder::none, GroupOrder::strict}) {
     use_groups(order);
-    apply();
-    EXPECT_EQ(gets(), "a1/0");
-    end(Outcome::not_delivered, "a1");
+    expect_deliverable(order == GroupOrder::none ? all : "c1/1 d1/1");
     flow_ = {.isolate_suspects = true};
-    apply();
-    EXPECT_EQ(gets(), "a1/0");
-    end(Outcome::not_delivered, "a1");
+    expect_deliverable(all);
   }
-  EXPECT_EQ(inspect(), "c1/1 a1/0 d1/1 a2 b2 c2 d2");
+  advance(1000);
+  EXPECT_EQ(sorted(inspect()), "a1/0 a2 b1/1 b2 c1/1 c2 d1/1 d2");
   advance(60'000);
   EXPECT_EQ(split(dead()).size(), 8u);
   EXPECT_EQ(ready() + delayed() + figure(Figure::suspects), 0u);

@@ -165,7 +165,7 @@ TEST_F(HeldReturns, ALaterDeliveryLimitCountsFrom0) {
   settings_.delivery_limit = 5;
   apply();
   EXPECT_EQ(gets(), "a1/0 a2/0 a3/0");
-  crash();
+  crash_after_a_second();
   EXPECT_EQ(gets(), "a1/0 a2/0 a3/0");
 }
 

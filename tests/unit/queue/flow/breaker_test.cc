@@ -53,19 +53,15 @@ TEST_P(EitherBreaker, F18_OnlyAReturnThatTheQueueDelaysIsAFailure) {
       {RetryType::failed, {reject_requeue, channel_closed}},
       {RetryType::returned, {nack_requeue, timed_out}},
       {RetryType::all, {reject_requeue, nack_requeue, channel_closed, timed_out}}};
-  flow_.breaker_failures = 1;
-  use_groups();
-  if (!GetParam()) flow_.group_by.reset();
   for (const auto& [type, outcomes] : failures) {
     settings_.retry.type = type;
     apply();
     for (const Outcome outcome : {reject_requeue, nack_requeue, channel_closed, timed_out,
                                   recovered, drop, not_delivered}) {
-      send("a1 a2");
-      end(outcome, gets(1));
+      send("a1 a2 a3");
+      end(outcome, gets(2));
       const bool fails = std::ranges::count(outcomes, outcome) > 0;
-      EXPECT_EQ(queue_open(), fails) << int(type) << " " << int(outcome);
-      EXPECT_EQ(groups_open(), fails && GetParam());
+      EXPECT_EQ(is_open(), fails) << int(type) << " " << int(outcome);
       purge();
     }
   }
@@ -116,7 +112,19 @@ TEST_F(Breakers, F19_TheQueueCountsGroupsAndEachMessageWithoutAKey) {
   EXPECT_EQ(gets(), "c1");
   nack("2");
   EXPECT_TRUE(queue_open());
-  EXPECT_EQ(groups_open(), 1u);
+  EXPECT_EQ(groups_open(), 0u);  // The service explains the failures of "a".
+}
+
+TEST_F(Breakers, F19_TheQueueOpensWhenAllItsGroupsFail) {
+  use_groups();
+  flow_.breaker_failures = 3;
+  apply();
+  send("a1 a2 a3 b1 b2");
+  gets();
+  nack("a1 a2 a3");
+  EXPECT_FALSE(queue_open());
+  nack("b1");
+  EXPECT_TRUE(queue_open());
 }
 
 TEST_F(Breakers, F19_TheSuccessOfAnotherGroupEndsOnlyTheStreakOfTheQueue) {
@@ -176,11 +184,13 @@ TEST_F(Breakers, F23_AGroupThatHasNotFailedIsProbedFirst) {
   apply();
   send("a1 b1 c1 a2 b2 c2 a3 b3 c3");
   nack(gets(2));
-  EXPECT_EQ(probe(100), "c1");
+  advance(100);
+  EXPECT_EQ(gets(), "c1");
   nack("c1");
   nack(probe(100));
   send("d1");
-  EXPECT_EQ(probe(100), "d1");
+  advance(100);
+  EXPECT_EQ(gets(), "d1");
   ack("d1");
   EXPECT_EQ(split(drain()).size(), 5u);
 }
@@ -432,6 +442,10 @@ TEST_F(Breakers, F23_AQueueWithGroupsProbesTheLastAndTheFirstGroupInOrder) {
   apply();
   send("a1 b1 c1 d1 e1 e2 c2");
   nack(gets(2));
+  std::string untried;  // These use up what may go without a probe.
+  for (int n = 1; n <= 50; ++n) append(untried, std::string(n, 'u') + "1");
+  send(untried);
+  nack(gets());
   EXPECT_EQ(probe(100), "e1");
   tell("e1", word("", 0));
   EXPECT_EQ(probe(200), "c1");
@@ -443,25 +457,27 @@ TEST_F(Breakers, F23_AQueueWithGroupsProbesTheLastAndTheFirstGroupInOrder) {
 
 TEST_P(EitherBreaker, F24_AnySuccessClosesItAndEndsTheStreak) {
   apply();
-  send("a1 a2 a3 a4 a5");
+  send("a1 a2 a3 a4 a5 a6");
   gets(3);
   nack("a1 a2");
   work(1);
-  EXPECT_EQ(end(Outcome::auto_ack, "a3"), "a4 a5");
-  nack("a4");
+  EXPECT_EQ(end(Outcome::auto_ack, "a3"), "a4 a5 a6");
+  nack("a4 a5");  // That streak has left a tolerance of 1.
   EXPECT_FALSE(is_open());
-  nack("a5");
-  send("a6");
+  nack("a6");
+  send("a7");
   EXPECT_EQ(after(99), "");
-  EXPECT_EQ(after(1), "a6");  // The pauses begin anew.
+  EXPECT_EQ(after(1), "a7");  // The pauses begin anew.
 }
 
 TEST_F(Breakers, F24_ASuccessLeavesTheBreakersOfOtherGroupsOpen) {
   use_groups();
   apply();
-  send("a1 a2 b1 b2");
+  send("a1 a2 b1 b2 b3 c1");
   gets();
-  nack("a1 a2 b1");
+  nack("a1 a2");
+  ack("b3");
+  nack("b1 c1");
   ASSERT_TRUE(queue_open());
   ack("b2");
   EXPECT_FALSE(queue_open());

@@ -178,18 +178,18 @@ TEST_F(Ordered, F14_AMessageThatArrivesInAnEmptiedGroupWaitsToo) {
   EXPECT_EQ(seen(), "a2");
 }
 
-TEST_F(Ordered, F14_AGetWaitsForTheSyncBesideASuspectThatItMayNotTake) {
+TEST_F(Ordered, F14_AGetWaitsForTheSyncBesideASuspectThatIsSetAside) {
   flow_.isolate_suspects = true;
   apply();
   send("a1 a2 b1 c1");
   EXPECT_EQ(gets(2, 1), "a1 b1");
-  end(Outcome::channel_closed, gets(1, 3));
+  for (int n = 0; n < 2; ++n) end(Outcome::channel_closed, gets(1, 3));
   on_shard([&] {
     end_here(Outcome::ack, "a1");
     queue_->get(false, from(1), ++token_);
   });
   wait_until([&] { return last_reply().token == token_; });
-  EXPECT_TRUE(last_reply().got);
+  EXPECT_EQ(last_reply().got.value().body, "a2");
 }
 
 TEST_F(Ordered, F14_ACrashRepeatsAtMostTheLastDelivery) {

@@ -45,6 +45,8 @@ INSTANTIATE_TEST_SUITE_P(Groupings, OldFailures,
 
 TEST_P(OldFailures, F19_MessagesThatFailedBeforeASuccessOpenNoBreaker) {
   fail_between_successes();
+  for (int n = 300; n < 335; ++n) send(job(n));
+  ack(gets());  // These take the tolerance away.
   advance(1000);
   nack(gets());
   EXPECT_FALSE(is_open());

@@ -1,5 +1,5 @@
 // A queue finds the message that should go next, wherever it is and however many others surround it
-// (flow-spec 22, 23 and 27, and job-spec 7).
+// (flow-spec 22, 23 and 28, and job-spec 7).
 #include <gtest/gtest.h>
 
 #include "support/flow_world.h"
@@ -112,50 +112,26 @@ TEST_F(Choice, F23_APeekedNewMessageBehindManyRequeuedOnesIsTheProbe) {
   EXPECT_EQ(gets(), "new1");
 }
 
-/// Connection 2 holds "busy1", so it may not get suspects. It also holds "plain1".
-class BehindSuspects : public Choice {
- protected:
-  void lose_300() {
-    flow_.isolate_suspects = true;
-    apply();
-    std::string names;  // Others lie between the suspects, so that they do not form one run.
-    for (int n = 0; n < 300; ++n) append(names, "a" + std::to_string(n) + " b" + std::to_string(n));
-    send_and_hold(names);
-    ack(many("b", 300));
-    send("plain1 busy1");
-    ASSERT_EQ(split(gets(2, 2)).size(), 2u);
-    lose(1);
-  }
-  void expect_only_the_ordinary_one() {
-    ASSERT_EQ(figure(Figure::suspects), 300u);
-    ASSERT_EQ(ready(), 301u);
-    EXPECT_EQ(gets(2, 2), "plain1/1");
-  }
-};
-
-TEST_F(BehindSuspects, F27_ARequeuedMessageGoesToABusyConnection) {
-  lose_300();
-  recover("plain1");
-  expect_only_the_ordinary_one();
-}
-
-TEST_F(BehindSuspects, F27_ADueRetryGoesToABusyConnection) {
-  settings_.retry.type = RetryType::all;  // The suspects become due retries too.
-  lose_300();
-  nack("plain1");
-  advance(kDelayMs);
-  expect_only_the_ordinary_one();
-}
-
-TEST_F(BehindSuspects, F27_SoDoesOneThatCameDueWhileTheQueueHadGroups) {
-  settings_.retry.type = RetryType::all;
-  use_groups();
-  lose_300();
-  nack("plain1");
-  advance(kDelayMs);
-  flow_.group_by.reset();
+/// Others lie between the suspects, so that they do not form one run.
+TEST_F(Choice, F28_ABusyConnectionGetsSuspectsAndOtherMessagesInTheUsualOrder) {
+  flow_.isolate_suspects = true;
   apply();
-  expect_only_the_ordinary_one();
+  std::string names, expected = "plain1/1";
+  for (int n = 0; n < 300; ++n) {
+    append(names, "a" + std::to_string(n) + " b" + std::to_string(n));
+    if (n > 0) append(expected, "a" + std::to_string(n) + "/0");
+  }
+  send_and_hold(names);
+  ack(many("b", 300));
+  send("plain1 plain2 busy1");
+  ASSERT_EQ(split(gets(3, 2)).size(), 3u);
+  lose(1);
+  end(Outcome::channel_closed, gets(300, 3));
+  nack("plain1");
+  recover("plain2");
+  advance(kDelayMs);
+  ASSERT_EQ(figure(Figure::suspects), 300u);
+  EXPECT_EQ(gets(1000, 2), expected + " plain2/1");
 }
 
 }  // namespace

@@ -23,7 +23,7 @@ constexpr ReadyRow kReadyRows[] = {
     {Ready::due_job, "a planned job that is due", ""},
     {Ready::due_retry, "a retry that is due", "/1"},
     {Ready::requeued, "requeued", "/1"},
-    {Ready::suspect, "a suspect", "/0"},
+    {Ready::suspect, "a suspect whose wait has ended", "/0"},
     {Ready::paced, "paced by a full disk", "/0", true},  // retry-spec 28
 };
 constexpr const char* kKeysNames[] = {"NoGroups", "NoKey", "OneKey"};
@@ -130,6 +130,9 @@ class Exits : public FlowWorld, public ::testing::WithParamInterface<std::tuple<
         break;
       case Ready::suspect:
         end(Outcome::channel_closed, gets());
+        for (const uint64_t connection : {1, 2}) end(Outcome::channel_closed, gets(1, connection));
+        ASSERT_EQ(delayed(), 2u);
+        advance(1001);
         break;
       case Ready::paced:
         ASSERT_EQ(gets(), both);
