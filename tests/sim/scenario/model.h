@@ -221,6 +221,10 @@ class Model {
   // model_breakers.cc: the breakers of queues and groups
   bool has_members(int queue, int slot) const;
   int group_count(int queue) const;
+  int keyless_count(int queue) const {
+    const auto is_keyless = [&](const Copy& copy) { return is_member(copy, queue, 0); };
+    return grouped(queue) ? int(std::ranges::count_if(copies_, is_keyless)) : 0;
+  }
   void end_streak(int queue, int slot);
   void close_breaker(int queue, int slot);
   bool forget_streak(int queue, int slot);

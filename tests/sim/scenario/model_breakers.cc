@@ -183,10 +183,10 @@ bool Model::fail_queue(Copy& copy, const Outcome& outcome, bool had_failed) {
   bool opens = saves || own.evidence >= threshold;
   if (!opens && grouped(queue) && own.evidence > 1 && own.failed_messages >= threshold) {
     // The broker's count of groups follows a change only in its next turn.
-    const int groups = group_count(queue);
-    opens = own.groups_changed || own.sorting || groups != own.groups
+    const int groups = group_count(queue), keyless = keyless_count(queue);
+    opens = own.groups_changed || own.sorting || groups != own.groups || keyless != own.keyless
                 ? either()
-                : groups > 1 && own.evidence + own.down_before >= groups;
+                : groups > 1 && own.evidence + own.down_before >= groups + keyless;
   }
   if (opens) open_breaker(queue, kWhole);
   return saves;

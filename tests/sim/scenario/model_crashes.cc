@@ -148,16 +148,22 @@ Model::Return Model::note_flow_settlement(Copy& copy, const Settlement& settleme
   bool worker_fails = fails;
   if (const Loss loss = loss_of(copy, settlement); loss != Loss::none) {
     Blame blame;
+    bool stands_for_stop = false;
+    const auto is_suspect = [](const Copy& one) { return one.row.crashes >= kSuspectCrashes; };
     const bool is_crash = std::exchange(copy.row.crashes_now, 0);
     if (rests(queue, copy.actor)) {
       blame.stands_for_crash = loss == Loss::crash;
     } else if (is_crash) {
       blame = note_crash(copy);
+    } else if (whole.crash.most + whole.crash.has_failure == 0 &&
+               std::ranges::any_of(copies_, is_suspect)) {
+      stands_for_stop = (whole.crash.has_failure = either()) != 0;
     }
     how = {!blame.counts, blame.counts || (fails && loss == Loss::crash), blame.wait};
     worker_fails = blame.counts || blame.stands_for_crash;
     // See flow-spec 18.
-    outcome.fails = worker_fails && (how.delayed || how.wait > 0 || whole.failed_messages > 0);
+    outcome.fails = (worker_fails || stands_for_stop) &&
+                    (how.delayed || how.wait > 0 || whole.failed_messages > 0);
     outcome.at_limit &= blame.counts;
     outcome.is_blameless_crash = !blame.counts;
   } else if (verdict != Verdict::put_back && copy.row != Row() && !rests(queue, copy.actor)) {

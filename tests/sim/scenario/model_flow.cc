@@ -386,6 +386,8 @@ void Model::update_gates(int queue, bool round_ends) {
     whole.workers[consumer.actor].is_known |= consumer.queue == queue;
   const int groups = group_count(queue);
   whole.groups_changed |= std::exchange(whole.groups, groups) != groups;
+  const int keyless = keyless_count(queue);
+  whole.groups_changed |= std::exchange(whole.keyless, keyless) != keyless;
   const bool has_breaker = flow_setting(queue, breaker) != kUnset;
   change_rate(whole, flow_setting(queue, rate), now());
   if (!has_breaker) forget_streak(queue, kWhole);

@@ -168,6 +168,7 @@ struct Gate {
   int down_before = 0;       // so many groups had open breakers when the streak began
   int groups_tolerance = 0;  // which the streaks of all groups give
   int groups = 0, groups_changed = 0;  // so many have messages, and that was not so all this round
+  int keyless = 0;                     // A change of their number sets `groups_changed` too.
   int is_pollers_turn = 0;             // see flow-spec 22
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups, so its due retries may be in any order
