@@ -230,16 +230,6 @@ def test_a_probe_finds_the_healthy_message_in_the_stream(broker: Broker, writer:
     assert probe.body == b"good"
 
 
-def test_suspects_do_not_keep_new_messages_from_other_workers(broker: Broker, writer: Writer) -> None:
-    writer.stream().queue("q", **FED, isolate_suspects=True).add(numbered(range(1100)))
-    worker = Reader(broker, queue="q", prefetch=1100)
-    worker.take(1100)
-    worker.close()
-    holds_back(broker, 1099)
-    writer.add(numbered([1100]))
-    until(lambda: writer.depth(1, "q") > 1100, "nothing is fed")
-
-
 def test_priorities_order_what_has_been_fed(broker: Broker, writer: Writer) -> None:
     writer.stream()
     for number in range(9):

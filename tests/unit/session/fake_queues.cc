@@ -119,7 +119,7 @@ class FakeHandle final : public QueueHandle {
       answer();
     }
   }
-  void get(bool no_ack, Requester from, uint64_t token, std::string_view) override {
+  void get(bool no_ack, Requester from, uint64_t token, std::string_view = {}) override {
     if (queue_->hold_gets) return queue_->held.push_back([=, this] { get(no_ack, from, token); });
     queue_->order.push_back("get");
     if (queue_->ready.empty()) return queue_->reply(from, token, {});
