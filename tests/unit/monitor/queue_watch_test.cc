@@ -106,6 +106,29 @@ TEST_F(Watching, OutagesNeverBecomeUsual) {
   }
 }
 
+TEST_F(Watching, APartialOutageShowsInAQueueThatIsEmptyAtEachLook) {
+  work(10);
+  bool was_raised = false;
+  for (int i = 0; i < 10; ++i) {
+    add(Figure::acked, 6);
+    for (const Figure figure : {Figure::failed, Figure::first_failed}) add(figure, 4);
+    was_raised |= look().is_failing;
+  }
+  EXPECT_TRUE(was_raised);
+  add(Figure::acked, 1);
+  EXPECT_FALSE(look().is_failing);
+}
+
+TEST_F(Watching, TheFailuresOfANamedWorkerAreNoOutage) {
+  work(10);
+  numbers.set(Figure::delayed, 12);
+  for (const uint64_t named : {0, 1}) {
+    numbers.set(Figure::workers_failing, named);
+    for (const Figure figure : {Figure::failed, Figure::first_failed}) add(figure, 12);
+    EXPECT_EQ(look().is_failing, named == 0);
+  }
+}
+
 TEST_F(Watching, AQueueThatAlwaysGivesUpAThirdIsQuietAfterItsFirstDayButNotIfItLosesAll) {
   const auto pass = [this](uint64_t good, uint64_t bad) {
     add(Figure::acked, good);
