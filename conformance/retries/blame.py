@@ -193,6 +193,19 @@ def test_one_job_for_each_connection_keeps_order_and_attempts(site, how):
     assert (site.done, site.counted) == (jobs, [])
 
 
+@pytest.mark.parametrize("how", ["channel", "connection"])
+def test_a_rejection_counts_although_a_close_follows_in_the_same_packet(site, how):
+    site.protect()
+    site.send(1)
+    for count in range(3):
+        worker = Worker(site, 1)
+        delivery, = receive(worker.client, 1)
+        assert delivery.headers.get("x-delivery-count", 0) == count
+        worker.client.nack(1, delivery.tag, flush=False)
+        worker.leave(how)
+    until(lambda: site.dead() == 1, "the job is a dead letter")
+
+
 @pytest.mark.parametrize("prefetch", [20, 0], ids=["subscribed", "polling"])
 def test_one_kill_holds_nothing_back(site, prefetch):
     site.protect(delay="1h")
