@@ -94,7 +94,8 @@ std::vector<uint64_t> draw_load(Plan& plan, Random& random) {
   uint64_t count =
       is_backlog ? possible : std::min(possible * load / 100, random.between(200, 400));
   count = is_sprint ? 2 * kJobsMax : std::max(count, fewest);
-  const auto needed_ms = static_cast<uint64_t>(static_cast<double>(count * 100 / load) /
+  const uint64_t at_full_load = count * 100 / load;
+  const auto needed_ms = static_cast<uint64_t>(static_cast<double>(at_full_load) /
                                                capacity(plan, plan.length_ms));
   plan.duration_ms = is_sprint ? needed_ms : std::max(plan.duration_ms, needed_ms);
   plan.backlog = is_backlog ? count : random.one_in(3) ? random.below(count / 2) : 0;

@@ -151,8 +151,10 @@ class Scene {
 
   void await(const bool& done) {
     // A long read may pause between its slices.
-    for (come_to_rest(); !done; pass_until(now_ms_ + 1)) {
+    come_to_rest();
+    while (!done) {
       if (++waited_ms_ > 60'000) throw std::runtime_error("the management does not answer");
+      pass_until(now_ms_ + 1);
     }
   }
 
