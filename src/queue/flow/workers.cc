@@ -8,6 +8,7 @@ namespace {
 
 /// A poller or a short-lived worker is away between its jobs, and a supervisor may wait minutes.
 constexpr uint64_t kWorkerAwayMs = 10'000, kHostAwayMs = 360'000, kWorkerReviewMs = 1000;
+constexpr uint64_t kWorkerStalledMs = 120'000;
 constexpr size_t kWorkersComparedMax = 256, kHandedOnMax = 256;
 constexpr uint32_t kProbesOfProof = 2;
 
@@ -20,9 +21,9 @@ int record_of(const Workers::Worker& worker, const Workers::Worker& against) {
 
 /// The connection that is judged may be the same worker again, if it is later and from that `host`.
 bool is_present(const Workers::Worker& worker, const Workers::Party* host = nullptr) {
-  if (worker.is_subscribed || worker.gets > 0) return true;
-  return (worker.polls || record_of(worker, worker) == 2) &&
-         (worker.host.get() != host || worker.arrivals == host->arrivals);
+  if (worker.is_subscribed || worker.is_stalled) return worker.is_subscribed;
+  return worker.gets > 0 || ((worker.polls || record_of(worker, worker) == 2) &&
+                             (worker.host.get() != host || worker.arrivals == host->arrivals));
 }
 
 }  // namespace
@@ -56,11 +57,17 @@ Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host
 void Workers::survey() {
   const uint64_t now_ms = surveyed_ms_ = queue_.now_ms();
   surveyed_consumers_ = consumers_.count();
-  for (auto& [connection, worker] : workers_) worker.is_subscribed = false;
+  for (auto& [connection, worker] : workers_) {
+    worker.is_subscribed = false;
+    worker.is_stalled = worker.seen_ms + kWorkerStalledMs < now_ms && worker.gets > 0;
+  }
   for (const Consumer& consumer : consumers_.all()) {
     if (Worker* worker = find(consumer.request.from.connection)) {
       worker->seen_ms = worker->host->seen_ms = now_ms;
-      worker->is_subscribed |= consumer.active && !consumer.paused && !consumer.overdue.hung;
+      const bool works = consumer.active && !consumer.paused && !consumer.overdue.hung &&
+                         (consumer.room_in_prefetch() > 0 ||
+                          now_ms <= consumer.workload.changed_ms() + kWorkerStalledMs);
+      (works ? worker->is_subscribed : worker->is_stalled) = true;
     }
   }
   found_ = nullptr;

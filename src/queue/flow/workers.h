@@ -34,7 +34,7 @@ class Workers {
     std::shared_ptr<Party> host;
     uint64_t settled_ms = 0;
     uint32_t gets = 0;  // that it holds
-    bool has_succeeded = false, is_subscribed = false, polls = false;
+    bool has_succeeded = false, is_subscribed = false, is_stalled = false, polls = false;
     bool rests() const { return breaker.is_open() || host->breaker.is_open(); }
   };
 

@@ -104,8 +104,7 @@ class Ledger {
   uint64_t progress_ms() const { return progress_ms_; }
   bool may_be_owed_something() const;
   /// Compares all that the broker lists with the ledger, at the end of a watch.
-  /// The `excused` queues need not have made progress.
-  void check_census(const std::vector<FoundMessage>& listed, const std::set<size_t>& excused);
+  void check_census(const std::vector<FoundMessage>& listed);
 
   // -- Job ids (ledger_jobs.cc)
 
@@ -194,7 +193,7 @@ class Ledger {
   bool is_queued(const CopyId& id, const FoundMessage& found) const;
   bool is_set_aside(const CopyId& id, const FoundMessage* found) const;
   void note_listed(const CopyId& id, const FoundMessage& found);
-  void check_progress(const Places& places, const std::set<size_t>& excused);
+  void check_progress(const Places& places);
   void fault(const CopyId& id, const std::string& text);
 
   Moment moment();

@@ -62,8 +62,7 @@ void Ledger::note_listed(const CopyId& id, const FoundMessage& found) {
   if (is_queued(id, found)) seen_live(id, rounds_);
 }
 
-void Ledger::check_census(const std::vector<FoundMessage>& listed,
-                          const std::set<size_t>& excused) {
+void Ledger::check_census(const std::vector<FoundMessage>& listed) {
   if (!unread_.empty())
     report_.fault("the stream's reader does not get " + std::to_string(*unread_.begin()));
   Places places;
@@ -101,10 +100,10 @@ void Ledger::check_census(const std::vector<FoundMessage>& listed,
   }
   rounds_ += kRoundsUnderWay + 1;
   for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size(); ++i) check_pairs(i, places);
-  check_progress(places, excused);
+  check_progress(places);
 }
 
-void Ledger::check_progress(const Places& places, const std::set<size_t>& excused) {
+void Ledger::check_progress(const Places& places) {
   std::vector<uint64_t> lengths(plan_.queues.size());
   std::set<std::pair<size_t, uint64_t>> blocked_groups;
   for (const auto& [id, found] : places) {
@@ -130,7 +129,7 @@ void Ledger::check_progress(const Places& places, const std::set<size_t>& excuse
     const bool needs_room = !found || just_entered || found->stored_in != queue.name ||
                             (is_in_companion(found->state) && !queue.flow.grouped);
     if (!is_healthy(id, copies_[id]) || (found && found->halted) || is_set_aside(id, found) ||
-        excused.contains(id.first) || blocked_groups.contains({id.first, message_of(id).key}) ||
+        blocked_groups.contains({id.first, message_of(id).key}) ||
         (needs_room && queue.max_length > 0 && lengths[id.first] >= queue.max_length)) {
       report_.count("messages that were held up for a reason");
       continue;

@@ -202,16 +202,30 @@ void World::work() {
   }
 }
 
+bool World::rests_beside_hung_worker() {
+  for (size_t i = 0; i < plan_.queues.size(); ++i) {
+    const auto info = broker_->management().queues->find("/", plan_.queues[i].name);
+    for (size_t seat = 0; info && seat < seats_.size(); ++seat) {
+      if (info->numbers[Figure::workers_resting] != 0 && client(seat).hangs_on(i)) return true;
+    }
+  }
+  return false;
+}
+
 void World::watch_progress() {
   trace("watch");
   ledger_.begin_watch();
   work();
-  const uint64_t bound_ms = plan_.bound_ms(), end_ms = ledger_.now_ms() + 3'600'000;
+  constexpr uint64_t kStallNoticedMs = 121'000;  // flow-spec 49
+  const uint64_t end_ms = ledger_.now_ms() + 3'600'000;
+  uint64_t bound_ms = plan_.bound_ms();
   // A rate may allow one delivery in each step, and a resting worker must not have a probe in each.
   const bool has_small_steps = plan_.has(Feature::rates) && plan_.has(Feature::breakers);
   const uint64_t step_ms_max = has_small_steps ? kDelayMaxMs / 3 : kDelayMaxMs + 1;
   while (goes_on() && ledger_.may_be_owed_something()) {
     const uint64_t idle_ms = ledger_.now_ms() - ledger_.progress_ms();
+    if (idle_ms >= bound_ms && rests_beside_hung_worker())
+      bound_ms = plan_.bound_ms() + kStallNoticedMs;
     if (idle_ms >= bound_ms) break;
     if (ledger_.now_ms() > end_ms) report_.fault("the deliveries do not end");
     advance(std::clamp<uint64_t>(idle_ms, 200, step_ms_max));
@@ -245,17 +259,7 @@ void World::take_census() {
 
 void World::check_census() {
   ledger_.check_duplicates(listed_);
-  // Beside a worker that hangs unnoticed, each probe of a resting one may be the same failing
-  // message (flow-spec 49).
-  std::set<size_t> excused;
-  for (size_t i = 0; i < plan_.queues.size() && !plan_.failing_keys.empty(); ++i) {
-    const auto info = broker_->management().queues->find("/", plan_.queues[i].name);
-    for (size_t seat = 0; info && seat < seats_.size(); ++seat) {
-      if (info->numbers[Figure::workers_resting] != 0 && client(seat).hangs_on(i))
-        excused.insert(i);
-    }
-  }
-  ledger_.check_census(listed_, excused);
+  ledger_.check_census(listed_);
   for (size_t i = 0; plan_.job_ids > 0 && i < plan_.queues.size() && !failed(); ++i)
     ledger_.check_counts(i, listed_,
                          broker_->management().queues->find("/", plan_.queues[i].name)->numbers);

@@ -31,6 +31,7 @@ class World final : public SimWorld {
   void await_operator();
   void work();
   void watch_progress();
+  bool rests_beside_hung_worker();
   std::vector<uint64_t> figures() const;
   void take_census();
   void check_census();

@@ -327,6 +327,14 @@ TEST_F(FailingWorkers, F49_NeitherIsOneThatWaitsBehindTheSingleActiveConsumer) {
   EXPECT_FALSE(someone_rests());
 }
 
+TEST_F(FailingWorkers, F49_NobodyRestsBesideAConsumerThatIsFullAndSilentForTwoMinutes) {
+  rest_second();
+  for (int second = 0; second < 119; ++second) after(1000);
+  EXPECT_TRUE(someone_rests());
+  for (int second = 0; second < 3; ++second) after(1000);
+  EXPECT_FALSE(someone_rests());
+}
+
 TEST_F(FailingWorkers, F49_AnOperatorEndsTheRestButNotTheStreak) {
   rest_second();
   ack("0");
