@@ -3,6 +3,7 @@
 Run it with `tools/test conformance/retries/blame.py`. An empty answer to basic.get shows that a job is held back, so
 no case has to measure a time.
 """
+import itertools
 import random
 import time
 
@@ -71,8 +72,8 @@ class Site:
         self.sender.declare(1, QUEUE)
         self.sender.confirm(1)
 
-    def protect(self, *options, delay="10ms"):
-        Rig(self.broker).run("protect", f"^{QUEUE}$", "--limit", "2", "--delays", delay, *options)
+    def protect(self, *options, delay="10ms", limit=2):
+        Rig(self.broker).run("protect", f"^{QUEUE}$", "--limit", str(limit), "--delays", delay, *options)
 
     def send(self, count, tenant="shop"):
         jobs = [f"{tenant}.{number}" for number in range(len(self.sent), len(self.sent) + count)]
@@ -256,3 +257,14 @@ def test_work_goes_on_while_70_percent_fail_and_stops_when_all_do(site):
     worker.fails, runs = lambda job: True, worker.runs
     until(lambda: not worker.work(), "the breaker opens", pause_s=0)
     assert site.queue()["breaker_open"] and worker.runs - runs <= 100
+
+
+def test_jobs_at_their_limit_do_not_stop_the_work_in_a_partial_outage(site):
+    """Two of three calls fail, and every tenth streak is long enough to spare a job."""
+    site.protect(limit=0)
+    outcomes = itertools.cycle([True, True, False] * 9 + [True] * 12 + [False])
+    worker = Worker(site, fails=lambda job: next(outcomes))
+    site.send(1000)
+    for _ in range(300):
+        assert worker.work()
+        time.sleep(0.005)

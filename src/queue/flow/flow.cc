@@ -505,6 +505,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   seeks_evidence_ |= !(ending.lost && settings().isolate_suspects);
   const auto counts = groups_ ? groups_->turns().counts() : GroupTurns::Counts{};
   if (failed_.empty()) down_before_ = counts.breakers_open;
+  in_a_row_ = failed_.empty() ? 1 : in_a_row_ + 1;
   const bool saves = failed_.size() >= settings().breaker_failures && ending.at_limit && !spared;
   const uint32_t enough = breaker_.threshold(settings());
   if (failed_.size() < enough && std::ranges::count(failed_, message) == 0)
@@ -516,7 +517,7 @@ bool Flow::weigh(uint64_t message, const Ending& ending, std::string_view error)
   const bool all_fail = streak_.size() + down_before_ >= counts.groups + counts.without_key &&
                         counts.groups > 1 && failed_.size() >= enough &&
                         streak_.size() > size_t{settings().takes_turns};
-  if (saves || all_fail || streak_.size() >= enough) open_breaker();
+  if ((saves && in_a_row_ >= enough) || all_fail || streak_.size() >= enough) open_breaker();
   return spared || saves;
 }
 

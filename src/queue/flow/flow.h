@@ -158,6 +158,7 @@ class Flow {
   Breaker breaker_;
   std::vector<uint64_t> streak_;  // the groups and keyless messages that count toward opening
   std::vector<uint64_t> failed_;  // its first messages, whatever their groups and their pasts
+  uint64_t in_a_row_ = 0;         // its failures
   bool has_succeeded_ = false;    // since the breaker was last open
   bool seeks_evidence_ = false;   // New messages go first (flow-spec 20).
   ConnectionId only_failer_;      // in that streak, if the next is set

@@ -418,7 +418,7 @@ GroupTurns::Standing GroupTurns::note_settled(uint64_t message, const Ending& en
   // A group that is often empty has no past, so it also goes by those of the others.
   const uint32_t most = std::max(group.breaker.threshold(settings()), usual_.threshold(settings()));
   group.in_a_row += group.in_a_row < most;
-  if (standing.spared || (group.fresh_failures >= enough && group.in_a_row >= most)) {
+  if ((standing.spared || group.fresh_failures >= enough) && group.in_a_row >= most) {
     group.has_succeeded = false;
     group.breaker.open(queue_.now_ceil_ms());
     if (counts_.breakers_open++ == 0) counts_.breakers_since_ms = group.breaker.opened_ms();

@@ -159,7 +159,7 @@ bool Model::fail_group(Copy& copy, const Outcome& outcome) {
   }
   copy.failed |= breaker_bit(group);
   const int threshold = enough + std::max(own.tolerance, gate(queue, kWhole).groups_tolerance);
-  if (saves || (own.evidence >= enough && own.failures >= threshold)) open_breaker(queue, group);
+  if ((saves || own.evidence >= enough) && own.failures >= threshold) open_breaker(queue, group);
   return saves;
 }
 
@@ -169,7 +169,7 @@ bool Model::fail_queue(Copy& copy, const Outcome& outcome, bool had_failed) {
   const int threshold = enough + own.tolerance;
   const bool saves = outcome.at_limit && own.failed_messages >= enough;
   own.streak |= !outcome.is_blameless_crash;
-  if (std::exchange(own.failures, 1) == 0) own.down_before = flow_gauges(queue).group_breakers;
+  if (own.failures++ == 0) own.down_before = flow_gauges(queue).group_breakers;
   if (own.failed_messages < threshold && (copy.failed & breaker_bit(kWhole)) == 0) {
     ++own.failed_messages;
     copy.failed |= breaker_bit(kWhole);
@@ -180,7 +180,7 @@ bool Model::fail_queue(Copy& copy, const Outcome& outcome, bool had_failed) {
     own.evidence += (marks >> group & 1) == 0;
     marks |= 1 << group;
   }
-  bool opens = saves || own.evidence >= threshold;
+  bool opens = (saves && own.failures >= threshold) || own.evidence >= threshold;
   if (!opens && grouped(queue) && own.evidence > 1 && own.failed_messages >= threshold) {
     // The broker's count of groups follows a change only in its next turn.
     const int groups = group_count(queue), keyless = keyless_count(queue);
