@@ -57,16 +57,17 @@ Workers::Worker& Workers::enter(ConnectionId connection, const std::string& host
 void Workers::survey() {
   const uint64_t now_ms = surveyed_ms_ = queue_.now_ms();
   surveyed_consumers_ = consumers_.count();
+  const uint64_t stall_ms = kWorkerStalledMs + 4 * queue_.figures()[Figure::work_time_ms];
   for (auto& [connection, worker] : workers_) {
     worker.is_subscribed = false;
-    worker.is_stalled = worker.seen_ms + kWorkerStalledMs < now_ms && worker.gets > 0;
+    worker.is_stalled = worker.seen_ms + stall_ms < now_ms && worker.gets > 0;
   }
   for (const Consumer& consumer : consumers_.all()) {
     if (Worker* worker = find(consumer.request.from.connection)) {
       worker->seen_ms = worker->host->seen_ms = now_ms;
       const bool works = consumer.active && !consumer.paused && !consumer.overdue.hung &&
                          (consumer.room_in_prefetch() > 0 ||
-                          now_ms <= consumer.workload.changed_ms() + kWorkerStalledMs);
+                          now_ms <= consumer.workload.changed_ms() + stall_ms);
       (works ? worker->is_subscribed : worker->is_stalled) = true;
     }
   }

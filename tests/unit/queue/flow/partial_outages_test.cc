@@ -90,7 +90,7 @@ TEST_P(Tolerance, F19_ItLetsNoMoreMessagesDie) {
   fail_then_succeed(4);
   settings_.delivery_limit = 0;
   apply();
-  EXPECT_EQ(failures_until_open(), 6);
+  EXPECT_EQ(failures_until_open(), 20);
   EXPECT_EQ(split(dead()).size(), 5u);
 }
 

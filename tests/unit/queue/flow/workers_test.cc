@@ -9,6 +9,7 @@ namespace {
 class FailingWorkers : public FlowWorld {
  protected:
   static constexpr int64_t kDelayMs = 3'600'000;
+  int64_t usual_work_ms_ = 0;
 
   FailingWorkers() {
     retry_queue(kDelayMs, 1, 2);
@@ -35,6 +36,13 @@ class FailingWorkers : public FlowWorld {
   /// Worker 1 on the host "good" is then busy with "0", and "1" to "29" are ready.
   void begin() {
     apply();
+    if (usual_work_ms_ > 0) {
+      send("long");
+      join(9, "earlier");
+      advance(usual_work_ms_);
+      ack("long");
+      cancel(9);
+    }
     send(many("", 30));
     EXPECT_EQ(join(1, "good"), "0");
   }
@@ -181,6 +189,7 @@ TEST_F(FailingWorkers, F48_AHostRestsAcrossItsConnections) {
 
 TEST_F(FailingWorkers, F48_AHostWhoseWorkersCrashRestsAndCostsNoAttempt) {
   settings_.delivery_limit = 0;
+  usual_work_ms_ = 600'000;
   begin();
   for (uint64_t id = 2; id < 40; ++id) {
     join(id, "bad");
@@ -457,6 +466,7 @@ TEST_F(FailingWorkers, F51_NobodyIsNamedForOneJob) {
 }
 
 TEST_F(FailingWorkers, F51_AHostIsNamedByItsLatestWorkerAndForgottenAfterSixMinutes) {
+  usual_work_ms_ = 600'000;
   rest_host();
   finish_elsewhere();
   join(5, "bad");
