@@ -15,4 +15,5 @@ async def work(body: bytes, message: RabbitMessage) -> None:
     await handle_async(body.decode(), message.headers)
 
 
+pass  # printed[1]
 asyncio.run(FastStream(broker).run())

@@ -33,8 +33,9 @@ inline constexpr Framework kFrameworks[] = {
      recipes::kDramatiq},
     {"faststream",
      "Keep the default AckPolicy.REJECT_ON_ERROR, publish with persist=True, and limit the "
-     "prefetch:",
-     "broker = RabbitBroker(url, default_channel=Channel(prefetch_count=10))"},
+     "prefetch. Put the second line after your subscribers, or each start rejects some jobs:",
+     "broker = RabbitBroker(url, default_channel=Channel(prefetch_count=10))\n"
+     "for subscriber in broker.subscribers: subscriber.running = True"},
     {"golevelup",
      "With its defaults, @golevelup/nestjs-rabbitmq needs no change.", ""},
     {"java", "Use these calls in the worker:",
