@@ -66,7 +66,7 @@ Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get, bool in_outag
     if (++row.crashes == kSuspectCrashes) {
       ++suspects_;
       const uint64_t restart_ms = loss_.since_ms - std::min(loss_.since_ms, before.at_ms);
-      row.doublings = doublings_for(std::min(restart_ms, kRestartMsMax));
+      row.doublings = in_outage ? 0 : doublings_for(std::min(restart_ms, kRestartMsMax));
     }
     const bool is_chosen = row.crashes == most_ && to_wait_ > 0;
     to_wait_ -= is_chosen;
