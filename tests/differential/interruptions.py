@@ -39,6 +39,7 @@ def drop_counts(now: Situation, source: Source, event: Table) -> None:
     """A quorum queue counts each return as a failure, unless it is protected."""
     if "body" in event and now.is_quorum(source.queue) and event["body"] in now.given_back():
         event.pop("x-delivery-count", None)
+        event.pop("x-acquired-count", None)
 
 
 def is_limit_spent(now: Situation, effects: Effects) -> bool:
