@@ -57,6 +57,7 @@ struct QueueWatch {
   // The backlog at the last step, when it last changed, and for how long it has grown until then.
   uint64_t backlog = 0, backlog_step_ms = 0, backlog_changed_ms = 0, grown_ms = 0;
   uint64_t loop_began_ms = 0, loop_last_ms = 0;
+  uint64_t groups_down_ms = 0;   // when the breaker of a group was last open
   uint64_t others_since_ms = 0;  // Since then, tenants that are not down have had ready messages.
   uint64_t failed_in_a_row = 0, row_began_ms = 0;  // the deliveries since the last success
   /// The deliveries that have failed, and the messages that have run out of retries, since

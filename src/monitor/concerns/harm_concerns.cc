@@ -110,8 +110,10 @@ void add_failures(const WatchedQueue& one, const TakeConcern& take) {
       " for a retry.";
   const ShareGauge& gauge = one.watch.failures;
   // While a worker or a group rests, the others have yet to show whose fault the failures are.
-  if (gauge.is_raised &&
-      numbers[Figure::workers_resting] + numbers[Figure::groups_breaker_open] == 0) {
+  // A job that was under way may also have closed a group's breaker for a moment.
+  constexpr uint64_t kReopensMs = 60'000;
+  if (gauge.is_raised && numbers[Figure::workers_resting] == 0 &&
+      one.watch.groups_down_ms + kReopensMs <= one.terms.now_ms) {
     std::string text = gauge.good == 0 ? "All deliveries fail." : "Far more jobs fail than usual.";
     const CauseRow* cause = cause_of(one, gauge, QueueFailures::State::retrying);
     // Jobs that have few retries may all be dead by now.

@@ -102,6 +102,7 @@ void QueueWatch::observe_failures(const Moment& moment, const QueueNumbers& numb
   if (more.failed > 0 && static_cast<double>(blocked) >= ShareGauge::kExcess)
     failures.raise(moment);
   if (numbers[Figure::workers_failing] > 0) failures.reset();  // They have a finding of their own.
+  if (numbers[Figure::groups_breaker_open] > 0) groups_down_ms = moment.now_ms;
   // The first failures may have been those of retries.
   if (was_calm && failed_in_a_row > 0 && row_began_ms + moment.step_ms() >= moment.before_ms)
     failures.since_ms = row_began_ms;

@@ -160,6 +160,7 @@ void Workers::note_end(Worker& worker, uint64_t message, bool by_get, const Endi
   worker.gets -= by_get && worker.gets > 0;
   worker.polls &= !ending.lost;
   if (ending.by_consumer) worker.settled_ms = queue_.now_ms();
+  if (ending.lost && !worker.rests()) lost_ms_ = queue_.now_ms();
   if (!worker.rests()) return;
   worker.breaker.note_settled(message, queue_.now_ceil_ms());
   worker.host->breaker.note_settled(message, queue_.now_ceil_ms());
@@ -211,7 +212,8 @@ void Workers::review() {
   survey();
   const auto rests = [](const auto& one) { return one.second.breaker.is_open(); };
   const auto host_rests = [](const auto& one) { return one.second->breaker.is_open(); };
-  if (!is_anybody_working() ||
+  const bool awaits_restart = !failing_.empty() && queue_.now_ms() <= lost_ms_ + kWorkerAwayMs;
+  if ((!awaits_restart && !is_anybody_working()) ||
       (std::ranges::none_of(workers_, rests) && std::ranges::none_of(hosts_, host_rests)))
     return end_rests();
   ++reviews_;

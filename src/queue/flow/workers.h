@@ -88,7 +88,7 @@ class Workers {
   uint64_t proven_ms_ = 0;        // when one of them last succeeded
   uint64_t entered_ = 0;  // the serial of the latest consumer that is known
   size_t survey_at_ = 0, surveyed_consumers_ = 0;
-  uint64_t surveyed_ms_ = 0;
+  uint64_t surveyed_ms_ = 0, lost_ms_ = 0;  // The second is for workers that do not rest.
   Breaker usual_;  // It never opens, and learns from the streaks of all workers.
   uint64_t review_ms_ = UINT64_MAX, reviews_ = 0;  // Nobody rests while no review is due.
 };
