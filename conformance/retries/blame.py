@@ -207,6 +207,32 @@ def test_a_rejection_counts_although_a_close_follows_in_the_same_packet(site, ho
     until(lambda: site.dead() == 1, "the job is a dead letter")
 
 
+def test_a_look_leaves_no_trace_in_the_history(site):
+    site.protect(limit=0)
+    site.send(1)
+    tool = Worker(site)
+    assert tool.get()
+    tool.leave()
+    site.wait_until_all_are_back()
+    assert Worker(site, fails=lambda job: True).work()
+    until(site.dead, "the job is a dead letter")
+    letter, = site.broker.api("queues/%2F/failed-messages/get",
+                              {"count": 1, "ackmode": "ack_requeue_true", "encoding": "auto"}, "POST")
+    assert [one["kind"] for one in letter["properties"]["headers"]["x-tarry-attempts"]] == ["nack"]
+
+
+def test_a_get_from_a_quorum_queue_takes_a_returned_job_before_higher_priorities(site):
+    Rig(site.broker).run("protect", "^quorum$")
+    site.broker.api("queues/%2F/quorum", {"durable": True, "arguments": {"x-queue-type": "quorum"}}, "PUT")
+    site.sender.publish(1, "", "quorum", b"returned", flush=True)
+    tool = Worker(site)
+    until(lambda: tool.client.get("quorum", no_ack=False), "the tool has the job")
+    tool.leave()
+    site.sender.publish(1, "", "quorum", b"urgent", priority=9, flush=True)
+    until(lambda: site.broker.api("queues/%2F/quorum")["messages_ready"] == 2, "both are ready")
+    assert Worker(site).client.get("quorum").body == b"returned"
+
+
 @pytest.mark.parametrize("prefetch", [20, 0], ids=["subscribed", "polling"])
 def test_one_kill_holds_nothing_back(site, prefetch):
     site.protect(delay="1h")

@@ -24,6 +24,7 @@ BATCH = 10
 WITHOUT_FAILURES = [
     Known("no-progress", [], leaves_out=interruptions.closes_without_progress),
     Known("second-crash", [], leaves_out=interruptions.kills_again, ends=interruptions.has_crashed_again),
+    Known("crash-history", [], normalises=interruptions.drop_crashes),
     Known("counted-return", [], normalises=interruptions.drop_counts, leaves_out=interruptions.spends_limit,
           ends=interruptions.has_spent_limit),
     # It depends on the shard of the queue, which any further queue changes, such as that for a rule's dead letters.

@@ -42,6 +42,12 @@ def drop_counts(now: Situation, source: Source, event: Table) -> None:
         event.pop("x-acquired-count", None)
 
 
+def drop_crashes(now: Situation, _: Source, event: Table) -> None:
+    """Only a queue that counts deliveries keeps a history."""
+    if event.get("body") in {body for _, body in now.crashed_before | now.crashed()}:
+        event.pop("x-tarry-attempts", None)
+
+
 def is_limit_spent(now: Situation, effects: Effects) -> bool:
     return any(now.is_over_delivery_limit(one.queue, one.failures + 1) for one in effects.failed)
 

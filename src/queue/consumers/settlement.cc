@@ -274,7 +274,9 @@ bool Settlement::has_cancelled(const SettleRun& settled) {
 
 void Settlement::settle_run(Outcome outcome, const SettleRun& settled, Return how) {
   const bool acked = outcome <= Outcome::auto_ack;
-  if (!acked && !how.withdrawn) note_attempts(outcome, settled);
+  // Looks and deployments must not push the failures out of a history.
+  const bool is_no_attempt = how == Return{.free = true} && ending_of(outcome, settled).orderly;
+  if (!acked && !how.withdrawn && !is_no_attempt) note_attempts(outcome, settled);
   Lane& lane = count_settled(settled, outcome);
   if (acked) {  // A worker that replaces its own job before it acknowledges must not look stalled.
     if (outcome == Outcome::ack) queue_.counts.add(Figure::acked_manually, settled.run.count);

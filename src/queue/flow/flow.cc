@@ -78,10 +78,11 @@ Fetch next_old_probe(Lanes& lanes, const Breaker& breaker, Pick& pick) {
 
 /// Finds the message of the wanted kind while no group has a say, which needs no index.
 Fetch next_ungrouped(Lanes& lanes, const Breaker& breaker, Want want, Pick& pick) {
+  if (want == Want::usual)
+    return (pick.lane = lanes.highest_ready()) ? pick.lane->head(pick.head) : Fetch::none;
   for (size_t i = lanes.all().size(); i-- > 0;) {
     Lane& lane = *(pick.lane = lanes.all()[i]);
-    Fetch fetch = Fetch::none;
-    if (want != Want::usual) fetch = next_new(lane, want == Want::newest_new, pick.head);
+    Fetch fetch = next_new(lane, want == Want::newest_new, pick.head);
     if (fetch == Fetch::none && !is_probe(want)) fetch = lane.head(pick.head);
     if (fetch != Fetch::none) return fetch;
   }
