@@ -37,9 +37,10 @@ def has_crashed_again(now: Situation) -> bool:
 
 def drop_counts(now: Situation, source: Source, event: Table) -> None:
     """A quorum queue counts each return as a failure, unless it is protected."""
-    if "body" in event and now.is_quorum(source.queue) and event["body"] in now.given_back():
-        event.pop("x-delivery-count", None)
-        event.pop("x-acquired-count", None)
+    queues = [source.queue, *(one["queue"] for one in event.get("x-death", []))]
+    if event.get("body") in now.given_back() and any(map(now.is_quorum, queues)):
+        for name in "x-delivery-count", "x-acquired-count", "x-tarry-attempts":
+            event.pop(name, None)
 
 
 def drop_crashes(now: Situation, _: Source, event: Table) -> None:

@@ -18,7 +18,7 @@ uint64_t doublings_for(uint64_t ms) { return std::bit_width(3 * ms / 2 / kFirstA
 bool Crashes::is_crash(uint64_t message, Row& row, bool by_get) const {
   if (!loss_.is_orderly) return true;
   // Without this mark, nothing tells a poller that exits on a job from somebody who looks at it.
-  if (by_get && loss_.settled_ms != 0) row.by_poller = 1;
+  if (by_get) row.by_poller = is_single_ && (row.by_poller || loss_.settled_ms != 0);
   if (loss_.settled_ms != 0 && loss_.settled_ms + kSameMomentMs > loss_.since_ms) return false;
   if ((by_get && !row.by_poller) || stopped_.find(message)) return false;
   const bool is_quick = queue_.now_ms() < loss_.since_ms + kQuickStopMs;
@@ -29,6 +29,7 @@ bool Crashes::is_crash(uint64_t message, Row& row, bool by_get) const {
 void Crashes::begin_loss(const Loss& loss, std::span<const SettleRun> runs) {
   bool goes_on = loss.connection == loss_.connection && queue_.now_ms() < lost_ms_ + kSameMomentMs;
   loss_ = loss;
+  is_single_ = !goes_on && runs.size() == 1 && runs[0].run.count == 1;
   lost_ms_ = queue_.now_ms();
   if (lost_ms_ >= stopped_ms_ + kSameMomentMs) stopped_ = {};
   if (stopped_.empty()) stopped_ms_ = lost_ms_;

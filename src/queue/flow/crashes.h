@@ -79,7 +79,7 @@ class Crashes {
   uint64_t most_ = 0;        // the most crashes that one of its messages has been in
   uint64_t with_most_ = 0;   // how many messages of the present part have so many
   uint64_t to_wait_ = 0;     // how many of those have yet to be set aside
-  bool has_spokesman_ = false;
+  bool has_spokesman_ = false, is_single_ = false;
 };
 
 }  // namespace tarry

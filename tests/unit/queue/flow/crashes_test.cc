@@ -309,6 +309,18 @@ TEST_P(Losses, F27_AJobOnWhichAPollerExitsReachesTheLimit) {
   EXPECT_EQ(dead(), "a2:delivery_limit");
 }
 
+TEST_P(Losses, F27_LooksAtSeveralJobsStayFreeAfterAPollerHasLeftWithOne) {
+  apply();
+  send("a1 a2 a3");
+  ack(gets(1, id_, "host"));
+  end(Outcome::stopped, gets(1, id_++, "host"));
+  for (int look = 0; look < 20; ++look) {
+    const std::string seen = gets(2, id_++, "host");
+    ASSERT_EQ(seen, look == 0 ? "a2/0 a3" : "a2/0 a3/0") << look;
+    end(Outcome::stopped, seen);
+  }
+}
+
 TEST_P(Losses, F28_TheSecondCrashSetsOnlyTheOldestDeliveryAside) {
   settings_.retry.min_ms = kHourMs;  // It is no failure, so the retry delay does not apply.
   crash_twice("a1 a2 a3");
