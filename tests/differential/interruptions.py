@@ -35,17 +35,21 @@ def has_crashed_again(now: Situation) -> bool:
     return bool(now.crashed() & now.crashed_before)
 
 
+def crashed_bodies(now: Situation) -> set[str]:
+    return {body for _, body in now.crashed_before | now.crashed()}
+
+
 def drop_counts(now: Situation, source: Source, event: Table) -> None:
     """A quorum queue counts each return as a failure, unless it is protected."""
     queues = [source.queue, *(one["queue"] for one in event.get("x-death", []))]
-    if event.get("body") in now.given_back() and any(map(now.is_quorum, queues)):
+    if event.get("body") in now.given_back() | crashed_bodies(now) and any(map(now.is_quorum, queues)):
         for name in "x-delivery-count", "x-acquired-count", "x-tarry-attempts":
             event.pop(name, None)
 
 
 def drop_crashes(now: Situation, _: Source, event: Table) -> None:
     """Only a queue that counts deliveries keeps a history."""
-    if event.get("body") in {body for _, body in now.crashed_before | now.crashed()}:
+    if event.get("body") in crashed_bodies(now):
         event.pop("x-tarry-attempts", None)
 
 

@@ -212,7 +212,7 @@ void Workers::review() {
   survey();
   const auto rests = [](const auto& one) { return one.second.breaker.is_open(); };
   const auto host_rests = [](const auto& one) { return one.second->breaker.is_open(); };
-  const bool awaits_restart = !failing_.empty() && queue_.now_ms() <= lost_ms_ + kWorkerAwayMs;
+  const bool awaits_restart = queue_.now_ms() <= lost_ms_ + kWorkerAwayMs;
   if ((!awaits_restart && !is_anybody_working()) ||
       (std::ranges::none_of(workers_, rests) && std::ranges::none_of(hosts_, host_rests)))
     return end_rests();
