@@ -14,6 +14,8 @@ if(NOT CMAKE_SYSTEM_PROCESSOR STREQUAL "x86_64")
   # Data and clusters are shared between architectures, so bytes must compare and numbers must round as on x86-64.
   target_compile_options(tarry_flags INTERFACE -fsigned-char -ffp-contract=off)
 endif()
+# A libstdc++ that was built for an old glibc, as conda-forge's is, would time waits by the wall clock, which can be stepped.
+target_compile_definitions(tarry_flags INTERFACE _GLIBCXX_USE_PTHREAD_COND_CLOCKWAIT=1)
 target_include_directories(tarry_flags INTERFACE ${PROJECT_SOURCE_DIR}/include ${PROJECT_SOURCE_DIR}/src)
 target_compile_definitions(tarry_flags INTERFACE BOOST_ASIO_SEPARATE_COMPILATION BOOST_BEAST_SEPARATE_COMPILATION
   BOOST_ASIO_NO_DEPRECATED)
