@@ -73,7 +73,8 @@ def build(module_folder):
                  "tests/test_basic.c")
     build = os.path.join(module_folder, "build")
     sources.run(["cmake", "-S", tree, "-B", build, "-G", "Ninja", "-DRUN_SYSTEM_TESTS=ON", "-DENABLE_SSL_SUPPORT=OFF",
-                 "-DBUILD_TOOLS=OFF", "-DBUILD_EXAMPLES=ON", "-DCMAKE_BUILD_TYPE=Debug"], sources.BUILD_S)
+                 "-DBUILD_TOOLS=OFF", "-DBUILD_EXAMPLES=ON", "-DCMAKE_BUILD_TYPE=Debug",
+                 "-DCMAKE_POLICY_VERSION_MINIMUM=3.5"], sources.BUILD_S)
     sources.run(["cmake", "--build", build, "-j", "2"], sources.BUILD_S)
     return build
 

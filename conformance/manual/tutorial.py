@@ -7,6 +7,7 @@ import os
 import pty
 import re
 import subprocess
+import sys
 import termios
 from pathlib import Path
 
@@ -38,7 +39,8 @@ class Reader:
         self.clone = self.home / "clone"
         (self.clone / "build").mkdir(parents=True)
         (self.clone / "build" / "release").symlink_to(BUILD)
-        self.environment = {"HOME": broker.dir, "PATH": "/usr/bin:/bin", "PYTHONUNBUFFERED": "1",
+        self.environment = {"HOME": broker.dir, "PYTHONUNBUFFERED": "1",
+                            "PATH": f"{Path(sys.executable).parent}:/usr/bin:/bin",
                             "TARRYMQCTL_URI": f"http://guest:guest@127.0.0.1:{broker.http}"}
         self.worker = Process(self.home / "worker.log", self.environment)
         self.read = 0  # how much of the worker's output the earlier steps have explained
