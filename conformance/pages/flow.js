@@ -295,7 +295,7 @@ check('a queue is protected after a preview, and the form keeps all of such a ru
   await looks_right(page, 'flow-dialog-protect');
   equal((await api.call('GET', HERE)).retry_rule, null, 'the rule after a preview');
   await button(dialog(page), 'Protect').click();
-  await page.getByRole('link', { name: 'protect-flowing' }).waitFor();
+  await page.getByRole('link', { name: 'protect-flowing' }).first().waitFor();
   await api.call('PUT', 'protect/%2F', { pattern: '^flowing$', job_deadline: '10m', except: ['a, b'], off: ['suspects'] });
   const before = await api.call('GET', rule);
   await show(`${HERE}?tab=flow`);

@@ -10,7 +10,7 @@ changes two overlapping rules meanwhile. The broker is killed with SIGKILL, and 
 instead. The script checks that
   - no confirmed message is lost, and none outlives the deletion of its queue;
   - no retry is early, even if retries are turned off or the broker restarts while the message waits;
-  - no x-delivery-count goes down, and the count includes the instant requeues from before retries were turned on;
+  - no x-delivery-count goes down, and the count includes each rejection that was made while retries were on;
   - each answered change of a rule or an override is stored and in force after the restart.
 If these restarts are too few to reach each of these situations, the loop goes on until it has reached them.
 A failure keeps the data directory.
@@ -42,7 +42,7 @@ DELAYS_MS = (100, 400, 1200)
 BACKLOG_MAX = 300
 EXTRA_KILLS_MAX = 100
 SITUATIONS = ("retries", "retries across a restart", "retries across turning off", "counts across a restart",
-              "counts of instant requeues", "renewed queues")
+              "renewed queues")
 CONSUMING, PUBLISHING = 1, 2   # channels
 
 
@@ -221,7 +221,6 @@ class Worker:
         if count or 0 not in delays_ms:
             check(count >= message.count, f"{name} shows the count {count}, not at least {message.count}")
             self.seen["counts across a restart"] += 0 <= message.shown_in_run < self.run and message.stored_count > 0
-            self.seen["counts of instant requeues"] += message.count > message.stored_count + 1
             message.count = message.stored_count = count
             message.shown_in_run = self.run
         return number
@@ -245,7 +244,7 @@ class Worker:
             wire.depth(CONSUMING, self.queue)
         delay_s = min(self.delays_ms(began, time.monotonic())) / 1000
         for message in rejected:
-            message.count += 1
+            message.count += delay_s > 0   # Other requeues are forgotten when retries are turned on.
             message.rejected_at, message.delay_s, message.rejected_in_run = began, delay_s, self.run
             message.rejection_is_stored = transacted
             if transacted and delay_s:

@@ -315,9 +315,8 @@ TEST_P(Losses, F27_LooksAtSeveralJobsStayFreeAfterAPollerHasLeftWithOne) {
   ack(gets(1, id_, "host"));
   end(Outcome::stopped, gets(1, id_++, "host"));
   for (int look = 0; look < 20; ++look) {
-    const std::string seen = gets(2, id_++, "host");
-    ASSERT_EQ(seen, look == 0 ? "a2/0 a3" : "a2/0 a3/0") << look;
-    end(Outcome::stopped, seen);
+    ASSERT_EQ(gets(2, id_++, "host"), look == 0 ? "a2/0 a3" : "a2/0 a3/0") << look;
+    end(Outcome::stopped, "a2 a3");
   }
 }
 

@@ -290,10 +290,12 @@ TEST_F(FailingWorkers, F49_TheQueuesBreakerClosesWhenTheOnlyOneThatFailedRests) 
   EXPECT_TRUE(someone_rests());
 }
 
-TEST_F(FailingWorkers, F49_TheRestEndsWhenTheOtherWorkerLeaves) {
+TEST_F(FailingWorkers, F49_TheRestEndsWhenTheOtherWorkerDoesNotComeBackInTenSeconds) {
   rest_second();
   EXPECT_NE(probe(100), "");
   lose(1, Outcome::stopped);
+  for (int second = 0; second < 10; ++second) after(1000);
+  EXPECT_TRUE(someone_rests());
   advance(1000);
   EXPECT_FALSE(someone_rests());
 }
