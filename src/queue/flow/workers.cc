@@ -66,7 +66,7 @@ void Workers::survey() {
     if (Worker* worker = find(consumer.request.from.connection)) {
       worker->seen_ms = worker->host->seen_ms = now_ms;
       const bool works = consumer.active && !consumer.paused && !consumer.overdue.hung &&
-                         (consumer.room_in_prefetch() > 0 ||
+                         (consumer.capacity() > 0 || worker->rests() ||
                           now_ms <= consumer.workload.changed_ms() + stall_ms);
       (works ? worker->is_subscribed : worker->is_stalled) = true;
     }

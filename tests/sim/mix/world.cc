@@ -202,21 +202,24 @@ void World::work() {
   }
 }
 
-bool World::rests_beside_hung_worker() {
+/// Returns the time in which the broker notices that a worker rests beside one that hangs
+/// (flow-spec 49), or 0 if none does.
+uint64_t World::stall_noticed_ms() {
+  uint64_t most_ms = 0;
   for (size_t i = 0; i < plan_.queues.size(); ++i) {
     const auto info = broker_->management().queues->find("/", plan_.queues[i].name);
     for (size_t seat = 0; info && seat < seats_.size(); ++seat) {
-      if (info->numbers[Figure::workers_resting] != 0 && client(seat).hangs_on(i)) return true;
+      if (info->numbers[Figure::workers_resting] != 0 && client(seat).hangs_on(i))
+        most_ms = std::max(most_ms, 121'000 + 4 * info->numbers[Figure::work_time_ms]);
     }
   }
-  return false;
+  return most_ms;
 }
 
 void World::watch_progress() {
   trace("watch");
   ledger_.begin_watch();
   work();
-  constexpr uint64_t kStallNoticedMs = 121'000;  // flow-spec 49
   const uint64_t end_ms = ledger_.now_ms() + 3'600'000;
   uint64_t bound_ms = plan_.bound_ms();
   // A rate may allow one delivery in each step, and a resting worker must not have a probe in each.
@@ -224,8 +227,7 @@ void World::watch_progress() {
   const uint64_t step_ms_max = has_small_steps ? kDelayMaxMs / 3 : kDelayMaxMs + 1;
   while (goes_on() && ledger_.may_be_owed_something()) {
     const uint64_t idle_ms = ledger_.now_ms() - ledger_.progress_ms();
-    if (idle_ms >= bound_ms && rests_beside_hung_worker())
-      bound_ms = plan_.bound_ms() + kStallNoticedMs;
+    if (idle_ms >= bound_ms) bound_ms = std::max(bound_ms, plan_.bound_ms() + stall_noticed_ms());
     if (idle_ms >= bound_ms) break;
     if (ledger_.now_ms() > end_ms) report_.fault("the deliveries do not end");
     advance(std::clamp<uint64_t>(idle_ms, 200, step_ms_max));

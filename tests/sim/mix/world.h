@@ -31,7 +31,7 @@ class World final : public SimWorld {
   void await_operator();
   void work();
   void watch_progress();
-  bool rests_beside_hung_worker();
+  uint64_t stall_noticed_ms();
   std::vector<uint64_t> figures() const;
   void take_census();
   void check_census();
