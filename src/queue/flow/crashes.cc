@@ -67,13 +67,15 @@ Crashes::Verdict Crashes::note_lost(uint64_t message, bool by_get, bool in_outag
     if (++row.crashes == kSuspectCrashes) {
       ++suspects_;
       const uint64_t restart_ms = loss_.since_ms - std::min(loss_.since_ms, before.at_ms);
-      row.doublings = in_outage ? 0 : doublings_for(std::min(restart_ms, kRestartMsMax));
+      row.doublings = doublings_for(std::min(restart_ms, kRestartMsMax));
     }
     const bool is_chosen = row.crashes == most_ && to_wait_ > 0;
     to_wait_ -= is_chosen;
     verdict.stands_for_crash = row.crashes == most_ && !std::exchange(has_spokesman_, true);
     verdict.counts = row.crashes >= kBlamedCrashes && before.uncleared == 1;
-    if (is_chosen && !verdict.counts && row.crashes >= kBlamedCrashes && !in_outage) {
+    if (in_outage) {
+      row.doublings = 0;  // The probes set the pace, and the message is probably healthy.
+    } else if (is_chosen && !verdict.counts && row.crashes >= kBlamedCrashes) {
       // The earlier waits were too short for the others to finish.
       const uint64_t work_ms = std::min(lost_ms_ - loss_.busy_since_ms, kLostWorkMsMax);
       const uint64_t more = row.doublings + (with_most_ == 1 ? 2U : 1U);

@@ -394,8 +394,10 @@ Return Flow::note_settled(uint8_t lane, const Position& position, ConsumerId con
   Return how{.delayed = ending.failure};
   Ending of_worker = ending;
   if (ending.lost && settings().isolate_suspects) {
-    const auto verdict = rested ? Crashes::Verdict{!ending.orderly}
-                                : crashes_.note_lost(message, by_get, breaker_.is_open());
+    bool is_down = breaker_.is_open();
+    with_groups([&](Groups& groups) { is_down |= groups.turns().is_down(message, true); });
+    const auto verdict =
+        rested ? Crashes::Verdict{!ending.orderly} : crashes_.note_lost(message, by_get, is_down);
     how = {!verdict.counts, verdict.counts || (ending.failure && !ending.orderly), false,
            verdict.wait_ms};
     of_worker.failure = verdict.counts || verdict.stands_for_crash;
@@ -437,8 +439,7 @@ bool Flow::blames(Workers::Worker& worker, uint64_t message, const Ending& endin
   const bool is_spared = workers_.note_failure(worker, message, ending);
   if (worker.rests() && is_alone && breaker_.is_open()) close_breaker();
   // It would rest if it were not the last one.
-  if (!is_spared && !breaker_.is_open() && (worker.was_named || worker.host->was_named))
-    open_breaker();
+  if (!is_spared && !breaker_.is_open() && worker.is_known_to_fail()) open_breaker();
   return is_spared;
 }
 

@@ -35,6 +35,7 @@ class Workers {
     uint64_t settled_ms = 0;
     uint32_t gets = 0;  // that it holds
     bool has_succeeded = false, is_subscribed = false, is_stalled = false, polls = false;
+    bool is_known_to_fail() const { return was_named || host->was_named; }
     bool rests() const { return breaker.is_open() || host->breaker.is_open(); }
   };
 

@@ -94,6 +94,23 @@ TEST_P(Tolerance, F19_ItLetsNoMoreMessagesDie) {
   EXPECT_EQ(split(dead()).size(), 5u);
 }
 
+TEST_P(Tolerance, F28_UnderTheOpenBreakerACrashSetsAMessageAsideOnlyBriefly) {
+  flow_.isolate_suspects = true;
+  settings_.delivery_limit = 100;
+  apply();
+  ASSERT_EQ(failures_until_open(), 5);
+  send("a9");
+  for (int crash = 0; crash < 2; ++crash) {
+    advance(50'000);
+    const std::string probe = gets();
+    ASSERT_TRUE(probe.starts_with("a9")) << probe;
+    end(Outcome::channel_closed, probe);
+  }
+  ASSERT_EQ(delayed(), 6u);
+  advance(1000);
+  EXPECT_EQ(delayed(), 5u);
+}
+
 TEST_F(PartialOutage, F19_AGroupWithoutAPastGoesByTheStreaksOfTheOthers) {
   use_groups();
   apply();
