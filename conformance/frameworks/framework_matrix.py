@@ -1,12 +1,17 @@
 """Puts real workers under `tarrymqctl protect` through outages, deployments, bad messages and dependent jobs.
 
 In every cell, no healthy job is lost or dead-lettered, healthy work goes on, and a bad job ends as one dead letter.
-The workers run the very lines that `protect` prints. Each cell also runs as a control, without `protect` and with the
-framework's own retries, and no count of harm may be higher than there. The rows are in support/row_*.py.
+Every error is on the job that raised it. The workers run the very files and lines that `protect` prints. Most cells
+also run as a control, without `protect` and with the framework's own retries, and no count of harm may be higher than
+there. The rows are in support/row_*.py.
 
     tools/test conformance/frameworks/framework_matrix.py                               # the cells that CI runs
     TARRY_TEST_FULL_SIZE=1 tools/test conformance/frameworks/framework_matrix.py -rP    # all cells, with their counts
+
+With TARRY_TEST_NEWEST=1, each framework is fetched in its newest release. A row whose pin is the newest is skipped.
 """
+import importlib
+from pathlib import Path
 from typing import Any, Callable
 
 import pytest
@@ -15,27 +20,15 @@ import framework_columns as columns
 from framework_columns import FULL_SIZE
 from framework_rig import Rig, compare, ctl
 from frameworks import Framework
-from harness import Broker, Fail
-from row_celery import Celery
-from row_clients import Amqplib, Java, Pika
-from row_dramatiq import Dramatiq
-from row_laravel import Laravel, LaravelConsumer
-from row_nestjs import Golevelup, Nestjs
-from row_others import AioPika, Faststream, Kicks, Rascal
-from row_spring import Spring
-from row_symfony import Symfony
+from harness import Broker, Fail, parameter
+from row_python import Pika
 
 pytestmark = pytest.mark.clients
 
+NEWEST = parameter("newest", 0)
 Column = Callable[[Rig], None]
-ROWS: list[type[Framework]] = [
-    Pika, Java, Amqplib,
-    Celery, Dramatiq,
-    Symfony, Laravel, LaravelConsumer,
-    Spring,
-    Nestjs, Golevelup,
-    Faststream, AioPika, Kicks, Rascal,
-]
+ROWS: list[type[Framework]] = [row for path in sorted(Path(columns.__file__).parent.glob("row_*.py"))
+                               for row in importlib.import_module(path.stem).ROWS]
 
 
 def cells(chosen: list[tuple[type[Framework], Column]]) -> Any:
@@ -46,7 +39,7 @@ def cells(chosen: list[tuple[type[Framework], Column]]) -> Any:
 @pytest.mark.timeout(1800)
 @cells([(row, column) for row in ROWS for column in (row.columns if FULL_SIZE else row.in_ci)])
 def test_protected(row: type[Framework], column: Column) -> None:
-    compare(row, column)
+    compare(row, column, bool(NEWEST))
 
 
 class OnlyRetries(Rig):

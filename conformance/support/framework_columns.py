@@ -1,10 +1,10 @@
 """The situations that every row of framework_matrix.py goes through."""
 import re
 import time
-from typing import Callable
+from typing import Any, Callable
 
 from examples import example
-from framework_rig import Call, Rig
+from framework_rig import Call, Rig, without_control
 from harness import DEADLINE_S, Process, check, parameter
 
 FULL_SIZE = parameter("full_size", 0)
@@ -39,8 +39,7 @@ def total_outage(rig: Rig) -> None:
 def broker_killed(rig: Rig, *options: str) -> None:
     begin_outage(rig, *options)
     rig.workers_may_exit = True
-    check(not rig.broker.kill(), "the broker had ended before")
-    rig.broker.start()
+    rig.restart_broker()
     rig.calls.clear()
     rig.expect(lambda: len(rig.calls) > 20, "more jobs have failed than were prefetched", 2 * DEADLINE_S)
     rig.until(schedule_timer(rig), "the schedule has passed")
@@ -110,6 +109,7 @@ def always_fails(rig: Rig) -> None:
     rig.protect()
     attempts = bad_job(rig, lambda call: "down")
     rig.require(len(attempts) == rig.limit + 1, f"the bad job had the attempts {attempts}")
+    rig.check_error_is_kept(*rig.bad)
     if FULL_SIZE:  # A stalled machine could fail this.
         last_s = max(call.began_s for call in rig.calls if call.job in rig.bad)
         late = set(rig.sent[:30]) - {call.job for call in rig.calls if call.began_s <= last_s}
@@ -210,11 +210,87 @@ def priorities(rig: Rig) -> None:
     work_off_a_backlog(rig, send)
 
 
+def lose_connection_in_a_job(rig: Rig, lose: Callable[[], None]) -> None:
+    """The running jobs end after the loss, and where possible when their tags belong to other jobs.
+
+    Every second of them fails, and so do some of the jobs that then have their tags. The first job always fails.
+    """
+    def answer(call: Call) -> str:
+        number = jobs.index(call.job)
+        if call in stale:
+            return "down" if number % 2 == 0 else "ok"
+        is_first = call is next(one for one in rig.calls if one.job == call.job and one not in stale)
+        return "down" if number == 0 or is_first and number % 3 == 1 else "ok"
+
+    def is_back() -> bool:
+        return bool(connections() - before and rig.queue().get("messages_unacknowledged"))
+
+    def connections() -> set[str]:
+        return {one["channel_details"]["connection_name"] for one in rig.broker.api("consumers")}
+    rig.answer = lambda call: None
+    jobs = rig.send(10)
+    rig.bad.append(jobs[0])
+    rig.until(lambda: rig.waiting and rig.waiting[-1].age_s() > 0.3, "the worker is busy")
+    stale, before = list(rig.waiting), connections()
+    lose()
+    if rig.framework.reconnects_in_a_job:
+        rig.until(is_back, "the worker has reconnected", 2 * DEADLINE_S)
+    rig.answer = lambda call: answer(call) if call in stale or call.age_s() > 0.1 else None
+    rig.finish()
+    rig.check_error_is_kept(jobs[0])
+
+
+@without_control
+def lost_connections(rig: Rig) -> None:
+    """The connection is cut while jobs run, and later the broker is killed and restarted."""
+    rig.protect(limit=3)
+    rig.start(workers=1)
+    rig.workers_may_exit = True
+    lose_connection_in_a_job(rig, rig.relay.cut)
+    lose_connection_in_a_job(rig, rig.restart_broker)
+
+
+ODD_TEXTS = ("ZoHALF", "\0\x1b[31m\r\n\u202e%s {0} \\ '\"", "\U0001f600\u00e4" * 60_000, "x" + "\U0001f600" * 90_000)
+
+
+@without_control
+def odd_errors(rig: Rig) -> None:
+    """Errors have broken text, control characters, or more bytes than a frame. No connection may break over them."""
+    rig.protect(limit=1)
+    rig.start(workers=1)
+    for text in ODD_TEXTS:
+        bad, *healthy = rig.send(4)
+        rig.bad.append(bad)
+        rig.answer = lambda call: f"down {text}" if call.job == bad else "ok"
+        rig.finish()
+        rig.check_error_is_kept(bad)
+        runs = [rig.attempts(job) for job in (bad, *healthy)]
+        check(runs == [[1, 2], [1], [1], [1]], f"with the error {text[:20]!r}, the jobs had the attempts {runs}")
+
+
+@without_control
+def changed_limit(rig: Rig, notes: Callable[[str], list[str]] = lambda job: [], **options: Any) -> None:
+    """The limit rises and falls under a running worker. `notes` gives those that a job's last failure has to write."""
+    rig.protect(limit=2)
+    rig.start(workers=1)
+    rig.answer = lambda call: "down" if call.job in rig.bad else "ok"
+    for limit in 4, 1:
+        rig.change_limit(limit)
+        bad, = rig.send(1, **options)
+        rig.bad.append(bad)
+        rig.wanted_notes += notes(bad)
+        rig.finish()
+        check(rig.attempts(bad) == list(range(1, limit + 2)), f"with {limit=}, the attempts were {rig.attempts(bad)}")
+
+
 COLUMNS: tuple[Callable[[Rig], None], ...] = (
     total_outage, partial_outage, deployments, always_fails, kills_its_worker, broken_worker, slow_crash, hangs, flood,
-    broker_killed, exits_in_outage, order, priorities)
+    broker_killed, exits_in_outage, order, priorities, lost_connections, odd_errors, changed_limit)
+# A further pool or container of a framework has only the columns in which it can differ.
+COLUMNS_OF_A_VARIANT: tuple[Callable[[Rig], None], ...] = (
+    total_outage, deployments, always_fails, kills_its_worker, lost_connections, odd_errors, changed_limit)
 
 
-def columns_with(*own: Callable[[Rig], None]) -> tuple[Callable[[Rig], None], ...]:
-    """Returns all columns and a row's own, which replace those of the same name."""
-    return tuple({column.__name__: column for column in COLUMNS + own}.values())
+def columns_with(*own: Callable[[Rig], None], common: Any = COLUMNS) -> tuple[Callable[[Rig], None], ...]:
+    """Returns the common columns and a row's own, which replace those of the same name."""
+    return tuple({column.__name__: column for column in common + own}.values())

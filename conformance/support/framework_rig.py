@@ -4,6 +4,10 @@ A worker sends the bank the line "WORKER JOB ATTEMPT", and its job fails unless 
 the line is a *note*, by which a callback says that it has run. The bank and the supervisor act only within Rig.until(),
 so no job ends while a case does something else.
 
+An answer that begins with "down" goes out with the job's name at both ends. The worker puts it into its error, after
+it has replaced HALF by the broken text that its language allows, such as half of an emoji. The workers connect through
+a relay, which shows the rig on which job each error has landed.
+
 A column runs twice: under `protect`, and as a *control* without it. Both runs count their harm.
 """
 import collections
@@ -20,8 +24,9 @@ from pathlib import Path
 from typing import Any, Callable, Iterable
 
 from examples import shell
-from frameworks import Framework
-from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, is_readable, until
+from framework_relay import JOB, NAMED_JOB, Relay
+from frameworks import RECIPES, Framework, Recipe
+from harness import DEADLINE_S, ROOT, Broker, Fail, Process, check, is_readable, skip, until
 
 WORKERS = Path(ROOT, "conformance", "frameworks", "workers")
 SPEED = 100_000  # A schedule of four days takes three seconds.
@@ -45,10 +50,13 @@ class Call:
 
 
 class Rig:
-    def __init__(self, broker: Broker, framework: type[Framework], protected: bool = True) -> None:
+    def __init__(self, broker: Broker, framework: type[Framework], protected: bool = True,
+                 newest: bool = False) -> None:
         self.broker, self.protected = broker, protected
         self.folder = Path(shutil.copytree(WORKERS, Path(broker.dir, "app")))
-        self.framework = framework(self.folder, broker.url, protected)
+        shutil.copytree(RECIPES, self.folder, dirs_exist_ok=True)
+        self.relay = Relay(broker)
+        self.framework = framework(self.folder, self.relay.url, protected, newest)
         self.bank = socket.create_server(("127.0.0.1", 0))
         self.answer: Callable[[Call], str | None] = lambda call: "ok"  # None lets the call wait.
         self.started: list[Process] = []
@@ -79,6 +87,7 @@ class Rig:
         for line in self.bank, *(call.line for call in self.waiting):
             line.close()
         self.framework.cleanup.close()
+        self.relay.close()
 
     def edit(self, old: str, new: str) -> None:
         """Changes the worker's source before it starts."""
@@ -102,9 +111,20 @@ class Rig:
             self.framework.environment["RETRIES"] = str(self.limit)
             return
         # The breaker's hold keeps its length, because it has to outlast starts of workers, which get no faster.
-        self.framework.apply(ctl(self.broker, "protect", ".*", "--framework", self.framework.name, *schedule,
-                                 *([] if limit is None else ["--limit", str(limit)]),
-                                 "--breaker-probe-max", "100ms", *options)["configuration"])
+        ctl(self.broker, "protect", ".*", "--framework", self.framework.name, *schedule,
+            *([] if limit is None else ["--limit", str(limit)]), "--breaker-probe-max", "100ms", *options)
+        self.framework.apply(Recipe(self.framework.name).lines)
+
+    def change_limit(self, limit: int) -> None:
+        """The workers are not told."""
+        self.limit = limit
+        ctl(self.broker, "protect", ".*", "--limit", str(limit))
+
+    def restart_broker(self) -> None:
+        check(not self.broker.kill(), "the broker had ended before")
+        self.relay.close()
+        self.broker.start()
+        self.relay.listen()
 
     def start(self, workers: int = 2) -> None:
         """Returns when each worker has done a job."""
@@ -173,6 +193,8 @@ class Rig:
         for call in list(self.waiting):
             if answer := self.answer(call) if call.worker.running() else "too late":
                 self.waiting.remove(call)
+                if answer.startswith("down"):
+                    answer = f"<{call.job}> {answer} <{call.job}>"
                 with call.line, contextlib.suppress(ConnectionError):
                     call.line.sendall(answer.encode())
                 self.active_s = time.monotonic()
@@ -234,13 +256,27 @@ class Rig:
         return any(queue.get("messages") for queue in self.broker.api("queues")
                    if self.framework.holds_jobs(queue["name"]))
 
-    def dead_letters(self) -> list[str]:
+    def dead_letters_with_errors(self) -> list[tuple[str, str]]:
         name = self.framework.dead_letter_queue
         if not self.queue(name).get("messages"):
             return []
         letters = self.broker.api(f"queues/%2F/{name}/get",
                                   {"count": 1000, "ackmode": "ack_requeue_true", "encoding": "auto"}, "POST")
-        return [re.findall(r"[a-z]+\.[a-z]+\.\d+", letter["payload"])[0] for letter in letters]
+        return [(re.findall(JOB, letter["payload"])[0],
+                 str((letter["properties"] or {}).get("headers", {}).get("x-last-error", ""))) for letter in letters]
+
+    def dead_letters(self) -> list[str]:
+        return [job for job, _ in self.dead_letters_with_errors()]
+
+    def check_reports(self) -> None:
+        """Every error is on the job that raised it, and no report or settlement has closed a channel."""
+        for job, error in self.relay.errors + self.dead_letters_with_errors():
+            check(set(re.findall(NAMED_JOB, error)) <= {job}, f"{job} has another job's error: {error[:300]}")
+        check(not self.relay.refusals, f"the broker has closed channels: {self.relay.refusals[:3]}")
+
+    def check_error_is_kept(self, job: str) -> None:
+        error = dict(self.dead_letters_with_errors()).get(job, "")
+        self.require(f"<{job}>" in error, f"the dead letter {job} lacks its error, and has {error[:300]!r}")
 
     def finish(self) -> None:
         """Waits for the end and counts the harm. Under `protect`, each healthy job is done and each bad one is kept."""
@@ -268,14 +304,26 @@ class Rig:
         self.harm["wrong callbacks"] = (collections.Counter(self.notes) - wanted).total()
 
 
-def compare(row: type[Framework], column: Callable[[Rig], None]) -> None:
+def without_control[Column](column: Column) -> Column:
+    """Marks a column about reports, which a control does not send."""
+    setattr(column, "has_control", False)
+    return column
+
+
+def compare(row: type[Framework], column: Callable[[Rig], None], newest: bool = False) -> None:
     """Runs a cell and its control, and checks that `protect` has added to no kind of harm."""
     def harm(protected: bool) -> collections.Counter[str]:
-        with Broker() as broker, Rig(broker, row, protected) as rig:
+        with Broker() as broker, Rig(broker, row, protected, newest) as rig:
             column(rig)
-            print(f"{row.name}-{column.__name__} {'with' if protected else 'without'} protect:",
+            if protected:
+                rig.check_reports()
+            print(f"{row.__name__} {version} {column.__name__} {'with' if protected else 'without'} protect:",
                   f"{len(rig.sent)} jobs, {len(rig.calls)} runs, {len(rig.notes)} notes, {len(rig.started)} workers,",
                   f"runs of bad jobs {[len(rig.attempts(job)) for job in rig.bad]}, {dict(+rig.harm) or 'no harm'}")
             return rig.harm
-    protected, control = harm(True), harm(False)
+    version = row.install(newest)
+    if newest and version == row.install(False):
+        skip(f"the pinned release, {version}, is the newest")
+    protected = harm(True)
+    control = harm(False) if getattr(column, "has_control", True) else collections.Counter()
     check(protected <= control, f"protect has made it worse: {dict(+protected)}, against {dict(+control)} without it")

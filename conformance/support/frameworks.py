@@ -5,8 +5,10 @@ A job is a text such as "charge.acme.7", which names its kind, its tenant and it
 A worker's source is the application as its users run it without `protect`, with the number of its own retries in the
 variable RETRIES. For a protected run, comments at the ends of lines say what changes:
 
-    printed[1], printed[2:]    these lines of what `protect` has printed take the line's place
+    printed[1], printed[2:]    these of the lines that `protect` prints below the recipe's files take the line's place
     unless protected           the line is removed
+
+The files of docs/recipes lie beside the worker's source.
 """
 import contextlib
 import json
@@ -20,6 +22,19 @@ from typing import Any, Callable
 import pika
 
 from harness import DEADLINE_S, ROOT, Process, check, free_ports, need
+
+RECIPES = Path(ROOT, "docs", "recipes")
+
+
+class Recipe:
+    """What `protect` prints for a framework. src/http/protect/frameworks/README.md describes the format."""
+
+    def __init__(self, name: str) -> None:
+        text = Path(ROOT, "src", "http", "protect", "frameworks", f"{name}.txt").read_text()
+        files, note, *lines = text.split("\n\n", 2)
+        self.files = files.removeprefix("Files:").split()
+        self.note = " ".join(note.split())
+        self.lines = "".join(lines).splitlines()
 
 
 def kind_and_tenant(job: str) -> list[str]:
@@ -51,14 +66,20 @@ class Framework:
     exchange = ""  # With one, a job's kind is its routing key.
     dead_letter_queue = "failed-messages"
     window = 0  # A worker that runs jobs side by side may start one ahead of this many earlier ones.
+    reconnects_in_a_job = False  # It takes new deliveries after a lost connection, while its old jobs still run.
 
-    def __init__(self, folder: Path, url: str, protected: bool) -> None:
-        self.folder, self.url, self.protected = folder, url, protected
+    @classmethod
+    def install(cls, newest: bool) -> str:
+        """Fetches the pinned or the newest release unless it is there, and returns its version. It may skip."""
+        raise NotImplementedError
+
+    def __init__(self, folder: Path, url: str, protected: bool, newest: bool = False) -> None:
+        self.folder, self.url, self.protected, self.newest = folder, url, protected, newest
         self.environment = {"AMQP_URL": url, "PYTHONDONTWRITEBYTECODE": "1"}
         self.cleanup = contextlib.ExitStack()
 
     def apply(self, printed: list[str]) -> None:
-        """Follows the recipe that `protect` has printed. This runs before prepare(), and never in a control."""
+        """Follows the recipe, whose lines these are. This runs before prepare(), and never in a control."""
         source = self.folder / self.source
         source.write_text(with_printed_lines(source.read_text(), printed))
 

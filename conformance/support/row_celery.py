@@ -85,3 +85,6 @@ class Celery(TaskQueue):
 
     def holds_jobs(self, queue: str) -> bool:
         return queue == self.queue
+
+
+ROWS = Celery,

@@ -30,3 +30,6 @@ class Dramatiq(TaskQueue):
     columns = columns_with(dependent_jobs, dependent_jobs_fail, last_attempt_in_outage)
     in_ci = dependent_jobs_fail,
     window = 12
+
+
+ROWS = Dramatiq,

@@ -198,3 +198,6 @@ class Laravel(Framework):
 
 class LaravelConsumer(Laravel):
     command = ["php", Laravel.source, "rabbitmq:consume", "rabbitmq", "--sleep=0.02", "--prefetch-count=10"]
+
+
+ROWS = Laravel, LaravelConsumer

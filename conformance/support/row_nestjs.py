@@ -4,7 +4,7 @@ from typing import Any, Callable
 
 from framework_columns import COLUMNS, always_fails, columns_with, flood
 from framework_rig import Rig
-from row_clients import FromNpm
+from row_node import FromNpm
 
 
 def dependent_jobs(rig: Rig) -> None:
@@ -40,3 +40,6 @@ class Golevelup(Nestjs):
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         return json.dumps({"job": job, "tenant": tenant}), {}
+
+
+ROWS = Nestjs, Golevelup

@@ -102,3 +102,6 @@ class Spring(Framework):
         if kind == "garbled":
             body, kind = body[:-1], "charge"
         return body, {"content_type": "application/json", "headers": {"__TypeId__": f"shop.{kind.capitalize()}"}}
+
+
+ROWS = Spring,

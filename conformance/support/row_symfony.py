@@ -40,7 +40,7 @@ def start_unchanged(rig: Rig) -> None:
     rig.protect()
     for name in FILES:
         (rig.folder / name).unlink(missing_ok=True)
-    rig.framework.environment.update(RETRIES="3", AMQP_URL=rig.broker.url)
+    rig.framework.environment.update(RETRIES="3", AMQP_URL=rig.relay.url)
     rig.start(workers=1)
 
 
@@ -83,3 +83,6 @@ class Symfony(Framework):
 
     def send(self, jobs: list[str], **options: Any) -> None:
         self.run("env", f"PRIORITY={options.get('priority', 0)}", "php", self.source, "send", *jobs)
+
+
+ROWS = Symfony,
