@@ -5,6 +5,7 @@ import threading
 
 import pika
 from shop import ARGUMENTS, handle
+from tarrymq_pika import report_failure  # noqa: F401
 
 stopping = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
@@ -18,7 +19,7 @@ with pika.BlockingConnection(pika.URLParameters(os.environ["AMQP_URL"])) as conn
             attempt = (properties.headers or {}).get("x-delivery-count", 0) + 1
             try:
                 handle(body.decode(), attempt)
-            except Exception:
+            except Exception as error:  # noqa: F841
                 channel.basic_nack(method.delivery_tag)  # printed[1]
             else:
                 channel.basic_ack(method.delivery_tag)

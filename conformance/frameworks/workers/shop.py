@@ -12,16 +12,20 @@ ARGUMENTS: dict[str, Any] = {"x-max-priority": 9} if "PRIORITIES" in os.environ 
 def act_on(answer: str) -> None:
     if answer == "exit":
         os._exit(1)
+    if answer == "sys.exit":
+        sys.exit(1)
     if answer == "unrecoverable":
         raise LookupError("there is no such account")
+    if answer == "busy":
+        raise TimeoutError("the bank is busy")
     if answer != "ok":
-        raise ConnectionError("the bank does not answer") from OSError(answer)
+        raise ConnectionError("the bank does not answer: " + answer.replace("HALF", "\ud83d")) from OSError("no line")
 
 
 def handle(job: str, attempt: int) -> None:
     with socket.create_connection(("127.0.0.1", int(os.environ["BANK_PORT"]))) as bank:
         bank.sendall(f"{os.environ['WORKER']} {job} {attempt}\n".encode())
-        act_on(bank.makefile(encoding="utf-8").read())
+        act_on(bank.makefile(encoding="utf-8", newline="").read())
 
 
 async def handle_async(job: str, headers: dict[str, Any]) -> None:
