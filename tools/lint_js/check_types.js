@@ -17,7 +17,7 @@ const compilerOptions = {
   moduleResolution: 'bundler',
   typeRoots: [path.join(packages, '@types')],
   types: ['node'],
-  paths: { amqplib: [path.join(packages, 'amqplib')] },  // for docs/examples
+  paths: { '*': [path.join(packages, '@types/*'), path.join(packages, '*')] },  // for docs/examples and docs/recipes
 };
 using folder = fs.mkdtempDisposableSync(path.join(os.tmpdir(), 'check_types-'));
 fs.writeFileSync(path.join(folder.path, 'tsconfig.json'), JSON.stringify({ compilerOptions, files }));
