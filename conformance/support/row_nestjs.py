@@ -2,8 +2,9 @@
 import json
 from typing import Any, Callable
 
-from framework_columns import COLUMNS, always_fails, columns_with, flood
-from framework_rig import Rig
+from framework_columns import COLUMNS_OF_A_VARIANT, always_fails, columns_with, flood, lost_connections, odd_errors
+from framework_rig import Rig, without_control
+from harness import check
 from row_node import FromNpm
 
 
@@ -21,25 +22,60 @@ def dependent_jobs_fail(rig: Rig) -> None:
     always_fails(rig)
 
 
+@without_control
+def failed_request(rig: Rig, queue: str = "orders") -> None:
+    """A request runs once, and is kept with its error."""
+    rig.protect()
+    rig.start(workers=1)
+    rig.until(lambda: rig.queue(queue), "the queue for requests exists")
+    rig.answer = lambda call: "down"
+    job = "quote.acme.0"
+    rig.broker.api("exchanges/%2F/amq.default/publish", {
+        "routing_key": queue, "properties": {"reply_to": "replies", "correlation_id": "1"},
+        "payload": json.dumps({"pattern": "quote", "data": {"job": job}, "id": "1"}), "payload_encoding": "string",
+    }, "POST")
+    rig.until(lambda: job in rig.dead_letters(), "the request is a dead letter")
+    check(rig.attempts(job) == [1], f"the request had the attempts {rig.attempts(job)}")
+    rig.check_error_is_kept(job)
+
+
+@without_control
+def failed_rpc(rig: Rig) -> None:
+    failed_request(rig, "quotes")
+
+
 class Nestjs(FromNpm):
     name, source = "nestjs", "nestjs_microservice.js"
     command = ["node", source]
-    columns = columns_with(dependent_jobs, dependent_jobs_fail)
-    in_ci: tuple[Callable[[Rig], None], ...] = dependent_jobs_fail, flood
+    packages = "@nestjs/microservices", "@nestjs/core", "@nestjs/common", "amqp-connection-manager", "amqplib"
+    columns = columns_with(dependent_jobs, dependent_jobs_fail, failed_request)
+    in_ci: tuple[Callable[[Rig], None], ...] = dependent_jobs_fail, flood, failed_request, lost_connections, odd_errors
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         return json.dumps({"pattern": kind, "data": {"job": job, "tenant": tenant}}), {}
 
 
-class Golevelup(Nestjs):
+class NestjsWildcards(Nestjs):
+    """With `wildcards: true`, Nest checks that the pattern and the routing key lead to the same handler."""
+    exchange = "events"
+    columns = columns_with(dependent_jobs, common=COLUMNS_OF_A_VARIANT)
+    in_ci = always_fails,
+
+    def prepare(self) -> None:
+        super().prepare()
+        self.environment["WILDCARD_EXCHANGE"] = self.exchange
+
+
+class Golevelup(FromNpm):
     name, source = "golevelup", "nestjs_golevelup.js"
     command = ["node", source]
     exchange = "amq.topic"
-    columns = COLUMNS
-    in_ci = ()
+    packages = "@golevelup/nestjs-rabbitmq",
+    columns = columns_with(failed_rpc)
+    in_ci = failed_rpc, lost_connections
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         return json.dumps({"job": job, "tenant": tenant}), {}
 
 
-ROWS = Nestjs, Golevelup
+ROWS = Nestjs, NestjsWildcards, Golevelup

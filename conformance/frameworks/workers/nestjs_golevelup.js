@@ -1,10 +1,11 @@
 'use strict';
 // An ordinary service on @golevelup/nestjs-rabbitmq, with the default error behaviour for subscribers.
 require('reflect-metadata');
-const {RabbitMQModule, RabbitRPC, RabbitSubscribe, defaultNackErrorHandler} = require('@golevelup/nestjs-rabbitmq');
+const {RabbitMQModule, RabbitRPC, RabbitSubscribe} = require('@golevelup/nestjs-rabbitmq');
 const {Injectable, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
-const {handle, queueOptions} = require('./shop');
+const {RECONNECT_S, handle, queueOptions} = require('./shop');
+const {fail} = require('./tarrymq-amqplib.mjs');  // eslint-disable-line no-unused-vars -- for the printed lines
 
 class Orders {
   order({job}, message) {
@@ -27,10 +28,8 @@ RabbitSubscribe({
 RabbitRPC({queue: 'quotes', routingKey: 'quotes'})(
   Orders.prototype, 'quote', Object.getOwnPropertyDescriptor(Orders.prototype, 'quote'));
 Injectable()(Orders);
-const rabbit = RabbitMQModule.forRoot({
-  uri: process.env.AMQP_URL,
-  defaultRpcErrorHandler: defaultNackErrorHandler,
-});
-Module({imports: [rabbit], providers: [Orders]})(AppModule);
+const options = {uri: process.env.AMQP_URL, connectionManagerOptions: {reconnectTimeInSeconds: RECONNECT_S}};
+const rabbitModule = RabbitMQModule.forRoot(options);  // printed[0:]
+Module({imports: [rabbitModule], providers: [Orders]})(AppModule);
 
 NestFactory.createApplicationContext(AppModule).then((app) => app.enableShutdownHooks());

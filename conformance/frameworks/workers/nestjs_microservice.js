@@ -4,8 +4,11 @@ require('reflect-metadata');
 const {Controller, Module} = require('@nestjs/common');
 const {NestFactory} = require('@nestjs/core');
 const {Ctx, EventPattern, MessagePattern, Payload, ServerRMQ} = require('@nestjs/microservices');
-const {tap} = require('rxjs');  // eslint-disable-line no-unused-vars -- The printed lines use it.
-const {handle, note, queueOptions} = require('./shop');
+const {RECONNECT_S, handle, note, queueOptions} = require('./shop');
+// eslint-disable-next-line no-unused-vars -- for the printed lines
+const {ProtectedServer, errorRecorder} = require('./tarrymq-nestjs.mjs');
+
+const exchange = process.env.WILDCARD_EXCHANGE;
 
 class Orders {
   order({job}, context) {
@@ -24,7 +27,9 @@ class AppModule {}
 
 // These calls are what TypeScript generates for the decorators.
 const patterns = {
-  order: EventPattern(['charge', 'mail', 'parcel']), track: EventPattern('parcel'), quote: MessagePattern('quote'),
+  order: EventPattern([exchange ? 'charge.#' : 'charge', 'mail', 'parcel']),
+  track: EventPattern('parcel'),
+  quote: MessagePattern('quote'),
 };
 for (const [method, pattern] of Object.entries(patterns)) {
   Payload()(Orders.prototype, method, 0);
@@ -35,7 +40,13 @@ Controller()(Orders);
 Module({controllers: [Orders]})(AppModule);
 
 async function main() {
-  const options = {urls: [process.env.AMQP_URL], queue: 'orders', queueOptions};
+  const options = {
+    urls: [process.env.AMQP_URL],
+    socketOptions: {reconnectTimeInSeconds: RECONNECT_S},
+    queue: 'orders',
+    queueOptions,
+    ...exchange && {exchange, wildcards: true},
+  };
   const app = await NestFactory.createMicroservice(AppModule, {strategy: new ServerRMQ(options)});  // printed[0:]
   if (process.env.SWALLOW_ERRORS) app.useGlobalFilters({catch: async (error) => console.error(error)});
   await app.listen();

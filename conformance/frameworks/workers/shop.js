@@ -3,12 +3,14 @@
 const net = require('net');
 const {text} = require('stream/consumers');
 
+exports.RECONNECT_S = 0.2;  // The clients' defaults of up to five seconds would only slow the tests down.
 exports.queueOptions = {durable: true, arguments: process.env.PRIORITIES ? {'x-max-priority': 9} : {}};
 
 async function call(job, attempt) {
   const bank = net.connect(Number(process.env.BANK_PORT), '127.0.0.1');
   bank.write(`${process.env.WORKER} ${job} ${attempt}\n`);
-  if (await text(bank) !== 'ok') throw new Error('the bank does not answer');
+  const answer = await text(bank);
+  if (answer !== 'ok') throw new Error(`the bank does not answer: ${answer.replace('HALF', '\ud83d')}`);
 }
 
 exports.handle = (job, message) => {

@@ -59,11 +59,11 @@ async function sendEmail(body, attempt) {
   if (to === 'bob@example.com' && attempt === 1) throw new Error('the mail server is busy');
 }
 
-// Rejects a delivery with an error text. Use the channel that received it, and do not acknowledge it too.
+// Rejects a delivery with an error text. Its receipt names it, and the report takes the place of the acknowledgement.
 function fail(channel, message, error, { permanent }) {
   // Headers must fit into one frame, so the text is cut.
   const headers = { 'x-retry-error': error.slice(0, 1000), 'x-retry-permanent': permanent };
-  channel.publish('amq.retry', String(message.fields.deliveryTag), Buffer.alloc(0), { headers });
+  channel.publish('amq.retry', message.properties.headers['x-tarry-receipt'], Buffer.alloc(0), { headers });
 }
 
 // Works on one delivery. Resolves to false if the job will be retried.
