@@ -5,6 +5,7 @@ import signal
 
 import aio_pika
 from shop import ARGUMENTS, handle_async
+from tarrymq_aio_pika import report_errors  # noqa: F401
 
 
 async def work(message: aio_pika.abc.AbstractIncomingMessage) -> None:

@@ -5,6 +5,7 @@ import os
 from faststream import FastStream
 from faststream.rabbit import Channel, RabbitBroker, RabbitMessage, RabbitQueue
 from shop import ARGUMENTS, handle_async
+from tarrymq_faststream import ErrorReports  # noqa: F401
 
 url = os.environ["AMQP_URL"]
 broker = RabbitBroker(url, default_channel=Channel(prefetch_count=10))  # printed[0]
