@@ -2,8 +2,11 @@
 
 Their notes name the first job: "callback", "errback", and "success" or "failure" from a caller that waits for a chain.
 """
-from framework_rig import Rig
-from frameworks import TaskQueue
+from typing import Callable
+
+import framework_columns
+from framework_rig import Rig, ctl
+from frameworks import Recipe, TaskQueue
 from harness import check
 
 
@@ -11,6 +14,21 @@ def start_with_results(rig: Rig, limit: int) -> None:
     assert isinstance(rig.framework, TaskQueue)
     rig.framework.start_redis()
     rig.protect(limit=limit)
+    rig.start(workers=1)
+
+
+def change_limit_under_chains(rig: Rig, notes: Callable[[str], list[str]]) -> None:
+    assert isinstance(rig.framework, TaskQueue)
+    rig.framework.start_redis()
+    framework_columns.changed_limit(rig, notes, canvas="chain")
+
+
+def start_unprotected(rig: Rig) -> None:
+    """The worker has the recipe, but the rule covers another queue."""
+    assert isinstance(rig.framework, TaskQueue)
+    rig.framework.start_redis()
+    ctl(rig.broker, "protect", "^other$", "--framework", rig.framework.name)
+    rig.framework.apply(Recipe(rig.framework.name).lines)
     rig.start(workers=1)
 
 

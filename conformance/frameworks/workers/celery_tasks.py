@@ -5,6 +5,7 @@ from typing import Any
 
 from celery import Celery, Task, chain, chord
 from shop import ARGUMENTS, handle, note
+from tarrymq_celery import use_tarrymq_retries  # noqa: F401
 
 app = Celery("shop", broker=os.environ["AMQP_URL"], backend=os.environ.get("REDIS_URL"))
 app.conf.task_queue_max_priority = ARGUMENTS.get("x-max-priority")
