@@ -9,6 +9,7 @@ from dramatiq.brokers.rabbitmq import RabbitmqBroker
 from dramatiq.middleware import CurrentMessage, GroupCallbacks
 from dramatiq.results import ResultFailure, Results, ResultTimeout
 from shop import ARGUMENTS, handle, note
+from tarrymq_dramatiq import use_tarrymq_retries  # noqa: F401
 
 broker = RabbitmqBroker(url=os.environ["AMQP_URL"], confirm_delivery=True, max_priority=ARGUMENTS.get("x-max-priority"))
 # printed[0:]
