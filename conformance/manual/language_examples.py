@@ -17,6 +17,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+import row_java
 import row_spring
 import sources
 from examples import example, shell
@@ -62,10 +63,9 @@ def libraries_of(pom: Path) -> list[str | None]:
 def java(folder: Path) -> list[str]:
     wanted, tested = libraries_of(folder / "pom.xml"), libraries_of(WORKERS / "spring" / "pom.xml")
     check(wanted == tested, f"pom.xml asks for {wanted}, and the tests have {tested}")
-    row_spring.fetch_libraries()
-    build([*row_spring.JAVAC, "-cp", row_spring.libraries(), "src/main/java/example/Emails.java"], folder)
-    return [*row_spring.JAVA, f"-XX:SharedArchiveFile={row_spring.ARCHIVE}",
-            "-cp", f"{row_spring.libraries()}:classes:src/main/resources", "example.Emails"]
+    kept = row_spring.fetch_spring(False)
+    build([*row_java.JAVAC, "-cp", row_java.libraries(kept), "src/main/java/example/Emails.java"], folder)
+    return row_spring.java_command(kept, "classes:src/main/resources", "example.Emails")
 
 
 def go(folder: Path) -> list[str]:

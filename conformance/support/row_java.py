@@ -1,20 +1,113 @@
-"""The row of RabbitMQ's Java client."""
-from framework_columns import COLUMNS, always_fails
-from frameworks import Framework
-from harness import need
+"""The rows of RabbitMQ's Java client with its defaults, which include automatic recovery."""
+import fcntl
+import filecmp
+import functools
+import shutil
+import tempfile
+from pathlib import Path
+from typing import Callable
+
+import sources
+from framework_columns import COLUMNS_OF_A_VARIANT, always_fails, columns_with, lost_connections, odd_errors
+from framework_rig import WORKERS, Rig, without_control
+from frameworks import Framework, Recipe
+from harness import check, need
+
+JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
+JAVAC = ["javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all", "-Werror", "-proc:none", "-parameters", "-d", "classes"]
+MAVEN = ["mvn", "-B", "-q", "--strict-checksums"]
+
+
+def fetch(project: str, newest: bool, afterwards: Callable[[Path], None] = lambda folder: None) -> Path:
+    """Returns a folder whose `lib` has the libraries of this project in workers/. `afterwards` completes a new one."""
+    need("mvn", "javac")
+    pinned = WORKERS / project / "pom.xml"
+    with open(pinned) as lock, tempfile.TemporaryDirectory() as scratch:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        wanted = shutil.copy(pinned, scratch)
+        if newest:  # A letter marks a milestone or a release candidate.
+            sources.run([*MAVEN, "-U", "versions:update-parent", "versions:use-latest-releases",
+                         "-Dmaven.version.ignore=.*[A-Za-z].*"], sources.BUILD_S, cwd=scratch)
+        is_pinned = filecmp.cmp(pinned, wanted, shallow=False)
+        kept = Path(sources.KEPT, project if is_pinned else f"{project}-newest")
+        fetched = kept / "fetched.xml"
+        if not fetched.exists() or not filecmp.cmp(wanted, fetched, shallow=False):
+            shutil.rmtree(kept, ignore_errors=True)
+            shutil.copytree(scratch, kept)
+            sources.run([*MAVEN, "dependency:copy-dependencies", "-DoutputDirectory=lib"], sources.BUILD_S, cwd=kept)
+            afterwards(kept)
+            shutil.copy(wanted, fetched)
+    return kept
+
+
+def libraries(kept: Path) -> str:
+    return ":".join(map(str, sorted(kept.glob("lib/*.jar"))))
+
+
+def version_of(artifact: str, kept: Path) -> str:
+    jar, = kept.glob(f"lib/{artifact}-[0-9]*.jar")
+    return jar.stem.removeprefix(f"{artifact}-")
+
+
+@functools.cache
+def fetch_client(newest: bool) -> Path:
+    return fetch("java", newest)
+
+
+@without_control
+def verdicts(rig: Rig) -> None:
+    """The worker gives up on one job, and names a delay of 1 s for another."""
+    rig.protect()
+    rig.start(workers=1)
+    rig.answer = lambda call: "down, refused" if call.job == refused else "down, busy" if call.attempt == 1 else "ok"
+    refused, busy = rig.send(2)
+    rig.bad.append(refused)
+    rig.finish()
+    rig.check_error_is_kept(refused)
+    check(rig.attempts(refused) == [1], f"the refused job had the attempts {rig.attempts(refused)}")
+    first_s, second_s = (call.began_s for call in rig.calls if call.job == busy)
+    check(second_s - first_s >= 0.99, f"the job came back after {second_s - first_s:.2f} s")
+
+
+@without_control
+def without_receipts(rig: Rig) -> None:
+    """On a queue that is not protected, the recipe rejects in the ordinary way."""
+    rig.broker.api("queues/%2F/failed-messages", {"durable": True}, "PUT")
+    rig.broker.api("policies/%2F/dead", {"pattern": "^orders$", "definition": {
+        "dead-letter-exchange": "", "dead-letter-routing-key": "failed-messages"}}, "PUT")
+    rig.framework.apply(Recipe(rig.framework.name).lines)
+    rig.start(workers=1)
+    rig.answer = lambda call: (
+        "down, refused" if call.job == refused else "down" if len(rig.attempts(call.job)) == 1 else "ok")
+    refused, _ = rig.send(2)
+    rig.bad.append(refused)
+    rig.finish()
 
 
 class Java(Framework):
     name, source = "java", "Worker.java"
-    command = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "Worker"]
-    in_ci = always_fails,
-    columns = COLUMNS
+    columns = columns_with(verdicts, without_receipts)
+    in_ci: tuple[Callable[[Rig], None], ...] = always_fails, odd_errors, verdicts
+    reconnects_in_a_job = True
+
+    @classmethod
+    def install(cls, newest: bool) -> str:
+        return version_of("amqp-client", fetch_client(newest))
 
     def prepare(self) -> None:
-        jars = [f"/usr/share/java/{name}.jar" for name in ("amqp-client", "slf4j-api", "slf4j-nop")]
-        need("javac", *jars)
-        self.environment["CLASSPATH"] = ":".join([".", *jars])
-        self.run("javac", "-J-XX:TieredStopAtLevel=1", self.source)
+        jars = libraries(fetch_client(self.newest))
+        self.command = [*JAVA, "-cp", f"{jars}:classes", "Worker"]
+        self.run(*JAVAC, "-cp", jars, self.source, *Recipe(self.name).files)
 
 
-ROWS = Java,
+class JavaThreads(Java):
+    """Four threads run the jobs, and settle them on one channel."""
+    columns = columns_with(common=COLUMNS_OF_A_VARIANT)
+    in_ci = lost_connections,
+
+    def prepare(self) -> None:
+        self.environment["THREADS"] = "4"
+        super().prepare()
+
+
+ROWS = Java, JavaThreads

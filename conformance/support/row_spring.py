@@ -1,47 +1,37 @@
-"""The row of Spring Boot with @RabbitListener. Its control has the defaults, which requeue a failure at once."""
-import fcntl
-import filecmp
+"""The rows of Spring Boot with @RabbitListener. Their control has the defaults, which requeue a failure at once."""
 import functools
 import json
-import shutil
 from pathlib import Path
-from typing import Any
+from typing import Any, Callable
 
 import framework_columns
 import sources
-from framework_columns import always_fails, columns_with
-from framework_rig import WORKERS, Rig, ctl
-from frameworks import Framework
-from harness import check, need
+from framework_columns import COLUMNS_OF_A_VARIANT, always_fails, columns_with, odd_errors
+from framework_rig import WORKERS, Rig, ctl, without_control
+from frameworks import Framework, Recipe
+from harness import check
+from row_java import JAVA, JAVAC, fetch, libraries, version_of
 
-KEPT = Path(sources.KEPT, "spring")
-ARCHIVE = KEPT / "loaded.jsa"
-JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
-JAVAC = ["javac", "-J-XX:TieredStopAtLevel=1", "-proc:none", "-parameters", "-d", "classes"]
+ARCHIVE = "loaded.jsa"
 
 
-def libraries() -> str:
-    return ":".join(map(str, sorted(KEPT.glob("lib/*.jar"))))
+def archive_classes(kept: Path) -> None:
+    """An archive of the classes that a start loads nearly halves the time of each later one."""
+    run = functools.partial(sources.run, seconds=sources.BUILD_S, cwd=kept)
+    run([*JAVAC, "-cp", libraries(kept), *WORKERS.glob("spring/*.java")])
+    run([*JAVA, "-XX:DumpLoadedClassList=loaded", "-cp", f"{libraries(kept)}:classes", "shop.Shop",
+         "--spring.rabbitmq.listener.simple.auto-startup=false"])
+    run([*JAVA, "-Xshare:dump", "-XX:SharedClassListFile=loaded", f"-XX:SharedArchiveFile={ARCHIVE}",
+         "-cp", libraries(kept)])
 
 
-def fetch_libraries() -> None:
-    """Also makes an archive of the classes that a start loads, which nearly halves the time of each later one."""
-    need("mvn", "javac")
-    pinned, fetched = WORKERS / "spring" / "pom.xml", KEPT / "fetched.xml"
-    with open(pinned) as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        if fetched.exists() and filecmp.cmp(pinned, fetched, shallow=False):
-            return
-        shutil.rmtree(KEPT, ignore_errors=True)
-        shutil.copytree(pinned.parent, KEPT)
-        run = functools.partial(sources.run, seconds=sources.BUILD_S, cwd=KEPT)
-        run(["mvn", "-B", "-q", "--strict-checksums", "dependency:copy-dependencies", "-DoutputDirectory=lib"])
-        run([*JAVAC, "-cp", libraries(), "Shop.java"])
-        run([*JAVA, "-XX:DumpLoadedClassList=loaded", "-cp", f"{libraries()}:classes", "shop.Shop",
-             "--spring.rabbitmq.listener.simple.auto-startup=false"])
-        run([*JAVA, "-Xshare:dump", "-XX:SharedClassListFile=loaded", f"-XX:SharedArchiveFile={ARCHIVE}",
-             "-cp", libraries()])
-        shutil.copy(pinned, fetched)
+@functools.cache
+def fetch_spring(newest: bool) -> Path:
+    return fetch("spring", newest, archive_classes)
+
+
+def java_command(kept: Path, class_path: str, main: str) -> list[str]:
+    return [*JAVA, f"-XX:SharedArchiveFile={kept / ARCHIVE}", "-cp", f"{libraries(kept)}:{class_path}", main]
 
 
 def deployments(rig: Rig) -> None:
@@ -70,32 +60,97 @@ def dependent_jobs_fail(rig: Rig) -> None:
 
 
 def fatal_errors(rig: Rig) -> None:
-    """A listener refuses one message, and cannot convert another. Both are kept, also after a redrive."""
+    """A listener refuses one message, and cannot convert another. Both are kept with their errors, also if redriven."""
+    def check_errors() -> None:
+        errors = dict(rig.dead_letters_with_errors())
+        rig.require("no such account" in errors.get(refused, ""), f"the errors are {errors}")
+        rig.require("MessageConversionException" in errors.get(garbled, ""), f"the errors are {errors}")
     rig.protect()
     rig.start(workers=1)
-    refused, = rig.send(1)
-    rig.bad += [refused, *rig.send(1, "garbled")]
+    refused, garbled = rig.bad = rig.send_kinds(["charge", "garbled"])
     rig.answer = lambda call: "refused" if call.job == refused else "ok"
     rig.send(10)
     rig.finish()
+    check_errors()
     if rig.protected:
         ctl(rig.broker, "redrive", "failed-messages", "--yes")
         rig.until(lambda: len(rig.attempts(refused)) > 1, "the dead letters are back")
         rig.send(10)
         rig.finish()
+        check_errors()
     check(rig.attempts(refused) == [1] * (1 + rig.protected), f"the attempts were {rig.attempts(refused)}")
+
+
+def keeps_own_settings(rig: Rig, profile: str) -> None:
+    """The application's advice and error handler still run, and the handler's verdict holds."""
+    rig.framework.environment["SPRING_PROFILES_ACTIVE"] = profile
+    fatal_errors(rig)
+    rig.answer = lambda call: "down for good" if call.job == hopeless else "down" if call.attempt == 1 else "ok"
+    hopeless, _ = rig.send(2)
+    rig.bad.append(hopeless)
+    rig.finish()
+    rig.check_error_is_kept(hopeless)
+    check(rig.attempts(hopeless) == [1], f"the attempts were {rig.attempts(hopeless)}")
+    check("own advice" in rig.workers[0].log(), "the application's advice has not run")
+
+
+@without_control
+def own_customizer(rig: Rig) -> None:
+    keeps_own_settings(rig, "customizer")
+
+
+@without_control
+def own_factory(rig: Rig) -> None:
+    keeps_own_settings(rig, "factory")
+
+
+@without_control
+def other_listeners(rig: Rig) -> None:
+    """Each further kind of listener settles as it does without the recipe. Some cannot record the error."""
+    rig.framework.environment["SPRING_PROFILES_ACTIVE"] = "listeners"
+    rig.protect(limit=1)
+    rig.start(workers=1)
+    for queue, has_text in {"manual": False, "async": False, "batch": True, "transacted": True, "managed": False,
+                            "bean": True}.items():
+        rig.framework.queue = queue
+        rig.until(lambda: rig.queue().get("consumers"), f"{queue} has a consumer")
+        rig.answer = lambda call: "down" if call.job in rig.bad else "ok"
+        bad, = rig.send(1)
+        rig.bad.append(bad)
+        rig.finish()
+        healthy = rig.send(3)
+        rig.finish()
+        runs = [rig.attempts(job) for job in (bad, *healthy)]
+        check(runs == [[1, 2], [1], [1], [1]], f"in {queue}, the jobs had the attempts {runs}")
+        error = dict(rig.dead_letters_with_errors())[bad]
+        check((f"<{bad}>" in error) == has_text, f"in {queue}, the error is {error[:300]!r}")
+    for queue, answer in {"none": "down", "orders": "obsolete"}.items():  # These drop a job that fails.
+        rig.framework.queue = queue
+        rig.answer = lambda call: answer if call.job == dropped else "ok"
+        dropped, _ = rig.send(2)
+        rig.until(lambda: rig.attempts(dropped), "the job has run")
+        rig.done.append(dropped)
+        rig.finish()
+        check(rig.attempts(dropped) == [1], f"in {queue}, the job had the attempts {rig.attempts(dropped)}")
 
 
 class Spring(Framework):
     name, source = "spring", "spring/Shop.java"
-    columns = columns_with(deployments, flood, dependent_jobs, dependent_jobs_fail, fatal_errors)
-    in_ci = always_fails, dependent_jobs, fatal_errors
+    container = "simple"
+    columns = columns_with(deployments, flood, dependent_jobs, dependent_jobs_fail, fatal_errors, own_customizer,
+                           own_factory, other_listeners)
+    in_ci: tuple[Callable[[Rig], None], ...] = always_fails, dependent_jobs, fatal_errors, odd_errors
+
+    @classmethod
+    def install(cls, newest: bool) -> str:
+        return version_of("spring-boot", fetch_spring(newest))
 
     def prepare(self) -> None:
-        fetch_libraries()
+        kept = fetch_spring(self.newest)
         self.environment["SPRING_RABBITMQ_ADDRESSES"] = self.url.removesuffix("/%2F")
-        self.command = [*JAVA, f"-XX:SharedArchiveFile={ARCHIVE}", "-cp", f"{libraries()}:classes", "shop.Shop"]
-        self.run(*JAVAC, "-cp", libraries(), self.source)
+        self.environment["SPRING_RABBITMQ_LISTENER_TYPE"] = self.container
+        self.command = java_command(kept, "classes", "shop.Shop")
+        self.run(*JAVAC, "-cp", libraries(kept), *map(str, self.folder.glob("spring/*.java")), *Recipe(self.name).files)
 
     def message(self, job: str, kind: str, tenant: str) -> tuple[str, dict[str, Any]]:
         body = json.dumps({"job": job, "tenant": tenant})
@@ -104,4 +159,12 @@ class Spring(Framework):
         return body, {"content_type": "application/json", "headers": {"__TypeId__": f"shop.{kind.capitalize()}"}}
 
 
-ROWS = Spring,
+class SpringDirect(Spring):
+    container = "direct"
+    columns = columns_with(deployments, fatal_errors, own_customizer, own_factory, other_listeners,
+                           common=COLUMNS_OF_A_VARIANT)
+    in_ci = own_customizer,
+    reconnects_in_a_job = True
+
+
+ROWS = Spring, SpringDirect

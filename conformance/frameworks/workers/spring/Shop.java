@@ -1,20 +1,16 @@
-// An ordinary Spring Boot application with the default listener container. With an argument, it only starts and stops.
+// An ordinary Spring Boot application with Spring's defaults. With an argument, it only starts and stops.
 package shop;
 
 import java.io.IOException;
-import java.net.Socket;
 import java.util.Map;
-import org.springframework.amqp.AmqpRejectAndDontRequeueException;
 import org.springframework.amqp.core.Queue;
-import org.springframework.amqp.listener.ConditionalRejectingErrorHandler;
 import org.springframework.amqp.rabbit.annotation.*;
-import org.springframework.amqp.rabbit.config.ContainerCustomizer;
 import org.springframework.amqp.rabbit.core.RabbitTemplate;
-import org.springframework.amqp.rabbit.listener.SimpleMessageListenerContainer;
 import org.springframework.amqp.support.converter.*;
 import org.springframework.boot.SpringApplication;
 import org.springframework.boot.autoconfigure.SpringBootApplication;
 import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
 import org.springframework.messaging.handler.annotation.*;
 import org.springframework.stereotype.Component;
 
@@ -25,24 +21,6 @@ record Mail(String job, String tenant) {}
 record Checkout(String job, String tenant) {}
 
 record Quote(String job, String tenant) {}
-
-class Bank {
-    // Calls the bank, which the test plays (support/framework_rig.py).
-    static void call(String job, long attempt) throws IOException {
-        try (var bank = new Socket("127.0.0.1", Integer.parseInt(System.getenv("BANK_PORT")))) {
-            bank.getOutputStream().write((System.getenv("WORKER") + " " + job + " " + attempt + "\n").getBytes());
-            switch (new String(bank.getInputStream().readAllBytes())) {
-                case "ok" -> {}
-                case "refused" -> throw new AmqpRejectAndDontRequeueException("there is no such account");
-                default -> throw new IOException("the bank does not answer");
-            }
-        }
-    }
-
-    static void work(String job, Long earlier) throws IOException {
-        call(job, earlier == null ? 1 : earlier + 1);
-    }
-}
 
 @Component
 @RabbitListener(queues = "orders")
@@ -82,6 +60,7 @@ record Checkouts(RabbitTemplate template) {
     }
 }
 
+// printed[0]
 @SpringBootApplication(proxyBeanMethods = false)
 public class Shop {
     @Bean
@@ -94,8 +73,6 @@ public class Shop {
     MessageConverter json() {
         return new JacksonJsonMessageConverter("shop");
     }
-
-    // printed[0:]
 
     public static void main(String[] arguments) {
         var application = SpringApplication.run(Shop.class, arguments);

@@ -103,6 +103,8 @@ class Publisher {
 
 /** The job can never succeed, so a retry would not help. */
 class BadInputException extends Exception {
+    private static final long serialVersionUID = 1;
+
     BadInputException(String message) {
         super(message);
     }
@@ -118,12 +120,12 @@ class Worker {
         this.json = json;
     }
 
-    // The mode must be MANUAL. Otherwise Spring also acknowledges a job that fail() has rejected, which closes the channel.
-    @RabbitListener(id = "worker", queues = Emails.QUEUE, ackMode = "MANUAL", autoStartup = "false")
+    // Spring acknowledges the job when this returns. The broker ignores that if fail() has reported an error.
+    @RabbitListener(id = "worker", queues = Emails.QUEUE, autoStartup = "false")
     void handle(Message message, Channel channel) throws IOException {
         var properties = message.getMessageProperties();
         String id = properties.getMessageId();
-        long tag = properties.getDeliveryTag();
+        String receipt = properties.getHeader("x-tarry-receipt");
         long attempt = properties.getHeader("x-delivery-count") instanceof Number earlier ? earlier.longValue() + 1 : 1;
         Object lastError = properties.getHeader("x-last-error");
         if (lastError != null) {
@@ -131,18 +133,15 @@ class Worker {
         }
         try {
             sendEmail(message.getBody(), attempt);
+            System.out.println(id + ": sent");
         } catch (BadInputException error) { // The job goes to the dead-letter queue at once.
-            fail(channel, tag, error.getMessage(), true);
+            fail(channel, receipt, error.getMessage(), true);
             System.out.println(id + ": gave up: " + error.getMessage());
-            jobs.countDown();
-            return;
         } catch (Exception error) { // The broker delivers the job again after a delay.
-            fail(channel, tag, error.toString(), false);
+            fail(channel, receipt, error.toString(), false);
             System.out.println(id + ": failed: " + error);
             return;
         }
-        channel.basicAck(tag, false); // Acknowledge only after the work is done.
-        System.out.println(id + ": sent");
         jobs.countDown();
     }
 
@@ -163,12 +162,15 @@ class Worker {
         }
     }
 
-    /** Rejects a delivery with an error text. Use the channel that received it, and do not acknowledge it too. */
-    private static void fail(Channel channel, long tag, String error, boolean permanent) throws IOException {
+    /** Rejects a delivery with an error text. Only a protected queue gives its deliveries a receipt. */
+    private static void fail(Channel channel, String receipt, String error, boolean permanent) throws IOException {
+        if (receipt == null) {
+            throw new IOException(error); // Spring requeues the job.
+        }
         // Headers must fit into one frame, so the text is cut.
         String text = error.substring(0, Math.min(error.length(), 1000));
         var properties = new AMQP.BasicProperties.Builder()
             .headers(Map.of("x-retry-error", text, "x-retry-permanent", permanent)).build();
-        channel.basicPublish("amq.retry", Long.toString(tag), properties, new byte[0]);
+        channel.basicPublish("amq.retry", receipt, properties, new byte[0]);
     }
 }
