@@ -3,7 +3,10 @@
 namespace App;
 
 require_once 'Symfony/Bundle/FrameworkBundle/autoload.php';
+require_once 'Symfony/Component/Console/autoload.php';
 require_once 'Symfony/Component/Messenger/autoload.php';
+require_once 'Symfony/Component/Messenger/Bridge/Amqp/autoload.php';
+require_once 'Symfony/Component/Yaml/autoload.php';
 
 use Symfony\Bundle\FrameworkBundle\Console\Application;
 use Symfony\Bundle\FrameworkBundle\FrameworkBundle;
@@ -11,17 +14,22 @@ use Symfony\Bundle\FrameworkBundle\Kernel\MicroKernelTrait;
 use Symfony\Component\DependencyInjection\Loader\Configurator\ContainerConfigurator;
 use Symfony\Component\EventDispatcher\EventSubscriberInterface;
 use Symfony\Component\HttpKernel\Kernel;
+use Symfony\Component\Messenger\Attribute\AsMessageHandler;
 use Symfony\Component\Messenger\Bridge\Amqp\Transport\AmqpStamp;
 use Symfony\Component\Messenger\Event\WorkerMessageFailedEvent;
 use Symfony\Component\Messenger\Event\WorkerMessageReceivedEvent;
 use Symfony\Component\Messenger\Exception\RecoverableMessageHandlingException;
 use Symfony\Component\Messenger\Exception\UnrecoverableMessageHandlingException;
-use Symfony\Component\Messenger\Handler\MessageHandlerInterface;
 use Symfony\Component\Messenger\Stamp\RedeliveryStamp;
 
-if (is_file(__DIR__.'/ProtectedTransportFactory.php')) {
-    require __DIR__.'/ProtectedTransportFactory.php';
+if (Kernel::MAJOR_VERSION > 5) {
+    require_once 'Composer/InstalledVersions.php';
 }
+spl_autoload_register(function (string $class): void {
+    if (is_file($file = __DIR__.'/'.str_replace('App\\', 'src/', $class).'.php')) {
+        require $file;
+    }
+});
 
 // Calls the bank, which the test plays (support/framework_rig.py).
 function call(string $job, int $attempt): string
@@ -44,7 +52,8 @@ final class Mail extends Order {}
 final class Parcel extends Order {}
 
 // A parcel has this second handler.
-final class Tracker implements MessageHandlerInterface
+#[AsMessageHandler]
+final class Tracker
 {
     public function __invoke(Parcel $parcel): void
     {
@@ -52,7 +61,8 @@ final class Tracker implements MessageHandlerInterface
     }
 }
 
-final class OrderHandler implements MessageHandlerInterface, EventSubscriberInterface
+#[AsMessageHandler]
+final class OrderHandler implements EventSubscriberInterface
 {
     private int $attempt;
 
@@ -75,11 +85,12 @@ final class OrderHandler implements MessageHandlerInterface, EventSubscriberInte
 
     public function __invoke(Order $order): void
     {
-        match (call($order->job, $this->attempt)) {
+        match ($answer = call($order->job, $this->attempt)) {
             'ok' => null,
             'unrecoverable' => throw new UnrecoverableMessageHandlingException('there is no such account'),
             'recoverable' => throw new RecoverableMessageHandlingException('the bank is busy'),
-            default => throw new \RuntimeException('the bank does not answer'),
+            'later' => throw new RecoverableMessageHandlingException('the bank is closed', retryDelay: 3_600_000),
+            default => throw new \RuntimeException('the bank does not answer: '.str_replace('HALF', "\xf0\x9f", $answer)),
         };
     }
 }
@@ -108,11 +119,17 @@ final class ShopKernel extends Kernel
             ]],
             'routing' => [Order::class => 'async'],
         ]]);
-        $container->import(__DIR__.'/*.yaml');
-        $services = $container->services()->defaults()->autoconfigure();
+        if ($failed = getenv('FAILURE_TRANSPORT')) {
+            $container->extension('framework', ['messenger' => [
+                'failure_transport' => $failed,
+                'transports' => [$failed => "%env(AMQP_URL)%/$failed"],
+            ]]);
+        }
+        $container->import(__DIR__.'/tarrymq.yaml', ignoreErrors: 'not_found');
+        $services = $container->services()->defaults()->autowire()->autoconfigure();
         $services->set(OrderHandler::class)->set(Tracker::class);
-        if (class_exists(ProtectedTransportFactory::class)) {
-            $services->set(ProtectedTransportFactory::class);
+        if (is_dir(__DIR__.'/src')) {
+            $services->load('App\\', __DIR__.'/src/');
         }
     }
 }
