@@ -32,12 +32,11 @@ function(tarry_module name)
   set(tarry_objects ${tarry_objects} $<TARGET_OBJECTS:tarry_${name}> PARENT_SCOPE)
 endfunction()
 
-# The files that browsers get become bytes in a library. As a part of http, they would hold up its compilation until the
-# modules below it are built.
-file(GLOB_RECURSE pages CONFIGURE_DEPENDS src/http/pages/*)
-add_custom_command(OUTPUT pages.cc DEPENDS ${pages} cmake/pages.cmake
-  COMMAND ${CMAKE_COMMAND} -DFOLDER=${PROJECT_SOURCE_DIR}/src/http/pages -DOUT=pages.cc
-    -P ${PROJECT_SOURCE_DIR}/cmake/pages.cmake)
+# The web pages and the recipes become bytes in a library. As a part of http, they would hold up its compilation until
+# the modules below it are built.
+file(GLOB_RECURSE pages CONFIGURE_DEPENDS src/http/pages/* src/http/protect/frameworks/* docs/recipes/*)
+add_custom_command(OUTPUT pages.cc DEPENDS ${pages} cmake/assets.cmake
+  COMMAND ${CMAKE_COMMAND} -DTOP=${PROJECT_SOURCE_DIR} -DOUT=pages.cc -P ${PROJECT_SOURCE_DIR}/cmake/assets.cmake)
 add_library(tarry_pages STATIC pages.cc)
 target_link_libraries(tarry_pages PRIVATE tarry_flags)
 

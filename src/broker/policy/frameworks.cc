@@ -17,16 +17,20 @@ struct FrameworkRow {
   const char* due_by = nullptr;
 };
 
-// http/protect/frameworks.h has the lines that `protect` prints for each.
+// http/protect/frameworks/ has what `protect` prints for each.
 constexpr FrameworkRow kFrameworkRows[] = {
     {"aio-pika", "aiopika", "routing-key,type", true},
+    {"amqp-connection-manager", "amqpconnectionmanager", "type"},
+    {"amqp091-go", "go golang amqpgo", "type"},
     {"amqplib", "node nodejs", "type"},
+    {"bunny", "ruby", "type"},
     {"celery", "", "header:task", true, "header:eta"},
     {"dramatiq", "", "json:actor_name", true},
     {"faststream", "", "routing-key,type", true},
     {"golevelup", "golevelupnestjsrabbitmq nestjsrabbitmq", "routing-key"},
     {"java", "javaclient amqpclient", "type"},
     {"kicks", "sneakers", "routing-key,type", true},
+    {"lapin", "rust", "type"},
     {"laravel", "", "json:displayName"},
     {"masstransit", "", "json:messageType.0"},
     {"nestjs", "nest", "json:pattern"},

@@ -1,12 +1,10 @@
 // The route behind `tarrymqctl protect` and the button on a queue's page.
-#include <absl/strings/str_replace.h>
-
 #include "http/api/auditor.h"
 #include "http/api/common.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
-#include "http/protect/frameworks.h"
+#include "http/protect/recipe.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/queues.h"
@@ -20,6 +18,8 @@ namespace protect {
 
 using Degree = Protection::Degree;
 using Sentences = std::vector<std::string>;
+
+constexpr std::string_view kClientOfCelery = "py-amqp";  // its property `product`
 
 // -- The sentences that say what a rule does
 
@@ -159,13 +159,6 @@ void put_coverage(Json& out, const Protection& plan) {
   out["coverage"] = lines;
 }
 
-/// Puts the rule's delivery limit in place of {limit}, and one more in place of {attempts}.
-std::string with_limit(std::string_view recipe, const RetryRuleInfo& rule) {
-  const uint64_t limit = limit_of(rule);
-  return absl::StrReplaceAll(std::string(recipe), {{"{limit}", std::to_string(limit)},
-                                                   {"{attempts}", std::to_string(limit + 1)}});
-}
-
 /// `seen` and `unseen` are the protected queues with and without a failure since the start.
 Sentences failures_so_far(const NamedQueues& seen, const NamedQueues& unseen) {
   Sentences out;
@@ -264,21 +257,14 @@ Json check_failures(Context& context, Protection& plan) {
 }
 
 Json report(const ProtectRequest& asked, const Protection& plan) {
-  const Framework* framework =
-      std::ranges::find(kFrameworks, asked.options.framework, &Framework::name);
-  if (framework == std::end(kFrameworks)) framework = nullptr;
   const Json rule = rule_fields(plan.rule);
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
   out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
   out["losses"] = losses_json(plan.losses);
-  out["summary"] = fate_of_a_failure(plan.rule, framework != nullptr);
+  out["summary"] = fate_of_a_failure(plan.rule, !asked.options.framework.empty());
   put_coverage(out, plan);
   Sentences warnings;
-  if (plan.before && limit_of(*plan.before) != limit_of(plan.rule))
-    warnings.push_back("The limit is now " + std::to_string(limit_of(plan.rule)) +
-                       ". The lines for Celery, Dramatiq, Laravel and Symfony contain it, so "
-                       "workers that have them need the new ones, which --framework prints.");
   for (const auto& [settings, queues] : plan.losses)
     warnings.push_back(some_names(queues) + ": It loses " + settings + ".");
   for (const auto& [sentence, queues] : plan.warnings)
@@ -291,10 +277,9 @@ Json report(const ProtectRequest& asked, const Protection& plan) {
                          ", although the framework's value is " + value.to_text() + ".");
   }
   out["warnings"] = warnings;
-  const std::string lines = with_limit(framework ? framework->lines : "", plan.rule);
-  out["configuration"] = Json::array();
-  if (!lines.empty()) out["configuration"] = split(without_white_space(lines), "\n");
-  out["configuration_note"] = with_limit(framework ? framework->note : "", plan.rule);
+  const Recipe recipe = recipe_for(asked.options.framework);
+  out["configuration"] = recipe.lines;
+  out["configuration_note"] = recipe.note;
   out["frameworks"] = framework_names();
   return out;
 }
