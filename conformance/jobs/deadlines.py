@@ -229,7 +229,7 @@ def test_the_examples(s: Scene) -> None:
     with pika.BlockingConnection(pika.URLParameters(s.broker.url)) as connection:
         channel = connection.channel()
         channel.confirm_delivery()
-        names = {"pika": pika, "channel": channel, "method": channel.basic_get("reports")[0]}
+        names = {"pika": pika, "channel": channel, "properties": channel.basic_get("reports")[1]}
         exec(example("job-extend") + example("job-snooze"), names)
     s.expect(snoozed=1, messages_unacknowledged=0)
     assert "tarrymq_snoozed_total" in s.broker.request("GET", "/metrics").text

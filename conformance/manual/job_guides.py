@@ -77,7 +77,7 @@ def test_one_queue_delays_moves_snoozes_and_cancels_a_job(reader: Reader) -> Non
 
     reader.python(example("job-move"))
     assert "planned" in reader.shell(example("job-due-commands"))
-    reader.names["method"] = until(lambda: reader.names["channel"].basic_get("reminders")[0], "the job is delivered")
+    reader.names["properties"] = until(lambda: reader.names["channel"].basic_get("reminders")[1], "the job comes")
     reader.python(example("job-snooze"))
     reader.python(example("job-cancel"))
     reader.expect("reminders", snoozed=1, cancelled=2, messages=0, messages_delayed=0)

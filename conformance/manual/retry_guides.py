@@ -101,7 +101,8 @@ def test_retry_after(broker: Broker, channel: Any) -> None:
         answer = Message()
         answer["Retry-After"] = value
         began = time.time()
-        exec(example("backoff-retry-after"), {"pika": pika, "channel": channel, "method": channel.basic_get(queue)[0],
+        exec(example("backoff-retry-after"), {"pika": pika, "channel": channel,
+                                              "properties": channel.basic_get(queue)[1],
                                               "error": HTTPError("", 429, "", answer, None)})
         if seconds:
             due = until(lambda: broker.api(f"queues/%2F/{queue}").get("next_due_at"), "the message waits") / 1000

@@ -104,33 +104,25 @@ def refused(broker, part, speak, queue="refusals", **arguments):
         channel.queue_purge(queue)
         publish(channel, queue, "m")
         tag = get(channel, queue)[0].delivery_tag
-        victim = speak(channel, other, tag) or channel
+        speak(channel, tag)
         try:
-            until(lambda: victim.basic_qos(prefetch_count=1), "a channel.close")
+            until(lambda: channel.basic_qos(prefetch_count=1), "a channel.close")
             raise Fail("not refused")
         except pika.exceptions.ChannelClosedByBroker as error:
             check(error.reply_code == 406 and part in error.reply_text, "%d %s" % (error.reply_code, error.reply_text))
-        if victim is channel:
-            other.queue_declare(queue, passive=True)   # the connection lives
-            _, headers, _ = get(other, queue)
-            check("x-last-error" not in headers, "settled all the same: %r" % headers)
-        else:
-            channel.basic_ack(tag)                     # not settled: this does it
+        other.queue_declare(queue, passive=True)   # the connection lives
+        _, headers, _ = get(other, queue)
+        check("x-last-error" not in headers, "settled all the same: %r" % headers)
 
 
 def errors_settle_nothing(broker):
     retry = dict(x_delayed_retry_min=50)
-    refused(broker, "unknown delivery tag 77", lambda channel, _, tag: say(channel, 77, error="x"), **retry)
-    refused(broker, "expected a delivery tag", lambda channel, _, tag: say(channel, "one", error="x"), **retry)
-
-    def on_another_channel(_, other, tag):
-        say(other, tag, error="x")
-        return other
-    refused(broker, "unknown delivery tag 1", on_another_channel, **retry)
-    refused(broker, "x-retry-delay", lambda channel, _, tag: say(channel, tag, delay="soon", error="x"), **retry)
-    refused(broker, "x-retry-dely", lambda channel, _, tag: say(channel, tag, dely=5, error="x"), **retry)
+    refused(broker, "expected a delivery's header", lambda channel, tag: say(channel, "one", error="x"), **retry)
+    refused(broker, "x-retry-done", lambda channel, tag: say(channel, tag, done=True, error="x"), **retry)
+    refused(broker, "x-retry-delay", lambda channel, tag: say(channel, tag, delay="soon", error="x"), **retry)
+    refused(broker, "x-retry-dely", lambda channel, tag: say(channel, tag, dely=5, error="x"), **retry)
     refused(broker, "does not have retries enabled",
-            lambda channel, _, tag: say(channel, tag, delay=5, error="x"), queue="no-retries")
+            lambda channel, tag: say(channel, tag, delay=5, error="x"), queue="no-retries")
 
 
 def the_exchange_is_not_to_be_changed(broker):
@@ -320,7 +312,7 @@ def the_documented_consumer(broker):
         began = time.monotonic()
         for body in ("good", "busy", "malformed", "surprise"):
             publish(channel, "example", body)
-        channel.basic_consume("example", names["on_message"])
+        channel.basic_consume("example", names["on_message"], arguments={"x-tarry-receipts": True})
         until(lambda: connection.process_data_events(0.05) or (
             figures(broker, "example")["messages"] == figures(broker, "example")["messages_delayed"] == 2),
             "all handled")

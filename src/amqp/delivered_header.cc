@@ -3,6 +3,7 @@
 #include <array>
 #include <utility>
 
+#include "tarrymq/amqp/extended_header.h"
 #include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/properties.h"
 
@@ -16,7 +17,7 @@ ByteSpan rewrite_delivered_header(std::string& buffer, ByteSpan stored,
     MethodWriter writer(entry.data());
     writer.raw(as_bytes(kNameAndType));
     writer.integer(uint64_t{counter.value_or(0)});
-    return add_header_entries(buffer, stored, entry) ? as_bytes(buffer) : stored;
+    return ExtendedHeader(stored, entry).write(buffer);
   }
   auto view = PropertiesView::parse(stored);
   if (!view) return stored;  // It was checked at the publish, so an old record is served as it is.

@@ -81,6 +81,10 @@ void note_name(PropertiesView& out, std::string_view name) {
       out.has_death |= name == "x-death";
       out.has_delay |= name == "x-delay";
       break;
+    case kReceiptHeader.size():
+    case kLastAttemptHeader.size():
+      out.has_receipt |= name == kReceiptHeader || name == kLastAttemptHeader;
+      break;
     case 16:
       out.has_delivery_count |= name == "x-delivery-count";
       if (name == "MT-Fault-Message") out.has_fault = true;
@@ -129,8 +133,8 @@ void reset(PropertiesView& out) {
     out.app_id.reset();
     out.cluster_id.reset();
     out.timestamp.reset();
-    out.has_cc = out.has_bcc = out.has_delivery_count = out.has_death = out.has_delay =
-        out.has_fault = false;
+    out.has_cc = out.has_bcc = out.has_receipt = out.has_delivery_count = out.has_death =
+        out.has_delay = out.has_fault = false;
   }
   out.body_size = 0;
   out.flags = 0;

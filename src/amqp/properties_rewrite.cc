@@ -1,5 +1,4 @@
 #include "amqp/append_be.h"
-#include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
 #include "tarrymq/amqp/table_writer.h"
@@ -82,31 +81,13 @@ std::string without_expiration(ByteSpan header_payload, const PropertiesView& vi
   return out;
 }
 
-bool add_header_entries(std::string& out, ByteSpan header_payload, ByteSpan entries) {
-  const size_t size = header_payload.size();
-  if (size < kContentHeaderFixedBytes) return false;
-  const auto flags = load_be<uint16_t>(&header_payload[kRewrittenFlagsAt]);
-  size_t table_at = kContentHeaderFixedBytes;
-  for (const uint16_t flag : {property_flag::content_type, property_flag::content_encoding}) {
-    if ((flags & flag) == 0) continue;
-    if (table_at >= size) return false;
-    table_at += 1 + std::to_integer<size_t>(header_payload[table_at]);
-  }
-  const bool has_table = (flags & property_flag::headers) != 0;
-  if (has_table && table_at + 4 > size) return false;
-  const size_t old_bytes = has_table ? load_be<uint32_t>(&header_payload[table_at]) : 0;
-  const size_t back_at = has_table ? table_at + 4 + old_bytes : table_at;
-  if (back_at > size) return false;
-  out.resize(size + entries.size() + (has_table ? 0 : 4));
-  const auto bytes = std::as_writable_bytes(std::span(out));
-  MethodWriter writer(bytes.data());
-  writer.raw(header_payload.first(back_at));
-  if (!has_table) writer.table({});
-  writer.raw(entries);
-  writer.raw(header_payload.subspan(back_at));
-  store_be(&bytes[kRewrittenFlagsAt], static_cast<uint16_t>(flags | property_flag::headers));
-  store_be(&bytes[table_at], static_cast<uint32_t>(old_bytes + entries.size()));
-  return true;
+std::string without_receipt(ByteSpan header_payload, const PropertiesView& view) {
+  std::string out;
+  append_front(out, header_payload, view, view.flags);
+  put_measured(
+      out, [&] { append_entries_without(out, view.headers, kReceiptHeader, kLastAttemptHeader); });
+  append(out, back_of(header_payload, view));
+  return out;
 }
 
 void append_with_delivery_count(std::string& out, ByteSpan header_payload,

@@ -57,8 +57,9 @@ size_t encoded_size(const HeaderEntries& entries, size_t text_bytes_max = SIZE_M
 
 bool is_set_by_broker(std::string_view name) {
   return name == kErrorHeader || name == kHistoryHeader || name == kCountHeader ||
-         name == kAcquiredHeader || name == kAttemptsHeader ||
-         name.starts_with(kFirstDeathPrefix) || name.starts_with(kLastDeathPrefix);
+         name == kAcquiredHeader || name == kAttemptsHeader || name == kReceiptHeader ||
+         name == kLastAttemptHeader || name.starts_with(kFirstDeathPrefix) ||
+         name.starts_with(kLastDeathPrefix);
 }
 
 /// Makes the headers that the broker sets fit into a number of bytes. Each step does nothing once
@@ -81,6 +82,8 @@ class BrokerHeaders {
     drop(kHistoryHeader);
     drop(kAcquiredHeader);
     drop(kCountHeader);
+    drop(kLastAttemptHeader);
+    drop(kReceiptHeader);
   }
 
  private:

@@ -72,10 +72,12 @@ bool crosses_vhosts(const LinkDefinition& link) {
   });
 }
 
-/// This header describes a delivery from the source, so the copy does not get it.
-constexpr const char* kAcquiredCount = "x-acquired-count";
-bool shows_acquired(const Message& message, const PropertiesView& view) {
-  return message.redelivered && find_field(view.headers, kAcquiredCount);
+/// These headers describe a delivery from the source, so the copy does not get them.
+constexpr std::string_view kAcquiredCount = "x-acquired-count";
+constexpr std::string_view kOfDelivery[] = {"BCC", kAcquiredCount, kReceiptHeader,
+                                            kLastAttemptHeader};
+bool describes_delivery(const Message& message, const PropertiesView& view) {
+  return view.has_receipt || (message.redelivered && find_field(view.headers, kAcquiredCount));
 }
 
 }  // namespace
@@ -159,13 +161,13 @@ void Forwarder::add_federation_headers(FieldTable& headers, const Message& messa
 Forwarder::Outcome Forwarder::prepare_as_is(Message& message, bool drops_user) const {
   // The count may be a publisher's, and on RabbitMQ a dead letter shows that of an earlier queue.
   const bool drops_count = view.has_delivery_count && (!message.redelivered || view.has_death);
-  if (!drops_user && !drops_count && !shows_acquired(message, view) && !view.has_bcc &&
+  if (!drops_user && !drops_count && !describes_delivery(message, view) && !view.has_bcc &&
       !(view.has_cc && view.has_death))
     return Outcome::ready;
   PropertiesBuilder properties = copy_of(view);
   auto headers = view.headers.empty() ? FieldTable() : FieldTable::decode(view.headers);
   if (!headers) return Outcome::malformed;
-  for (const char* name : {"BCC", kAcquiredCount}) headers->erase(name);
+  for (const std::string_view name : kOfDelivery) headers->erase(name);
   if (drops_count) headers->erase("x-delivery-count");
   if (view.has_cc && has_lost_its_copies(*headers, message.key)) {
     headers->set("x-original-cc", *headers->find("CC"));
@@ -184,15 +186,16 @@ Forwarder::Outcome Forwarder::prepare(Message& message) {
   if (definition.as_is) return prepare_as_is(message, drops_user);
   const bool names_origin = view.has_death || view.has_fault;
   if (drops_user || view.has_cc || view.has_bcc || view.has_delivery_count ||
-      shows_acquired(message, view) || definition.is_federation() || definition.forward_headers ||
-      definition.timestamp_header || !definition.properties.empty() ||
+      describes_delivery(message, view) || definition.is_federation() ||
+      definition.forward_headers || definition.timestamp_header || !definition.properties.empty() ||
       find_field(view.headers, kShovelled)) {
     PropertiesBuilder properties = copy_of(view);
     auto headers = view.headers.empty() ? FieldTable() : FieldTable::decode(view.headers);
     if (!headers) return Outcome::malformed;
     if (!definition.is_federation() && was_here(*headers)) return Outcome::loop;
     if (const FieldValue* copies = headers->find("CC")) headers->set("x-original-cc", *copies);
-    for (const char* name : {"CC", "BCC", "x-delivery-count", kAcquiredCount}) headers->erase(name);
+    for (const char* name : {"CC", "x-delivery-count"}) headers->erase(name);
+    for (const std::string_view name : kOfDelivery) headers->erase(name);
     definition.is_federation() ? add_federation_headers(*headers, message)
                                : add_shovel_headers(*headers);
     if (!view.headers.empty() || !headers->empty()) properties.headers = std::move(*headers);

@@ -66,7 +66,8 @@ bool may_pass(std::string_view name) {
   return !name.empty() && percent_encode(name, "!#$%&'*+^`|") == name &&
          std::ranges::count(kTaken, plain) == 0 && !plain.starts_with("forwarded") &&
          !plain.starts_with("original-") && !plain.starts_with("http-method-") &&
-         name != "uri_path" && name != "x-delivery-count" && name != "x-acquired-count";
+         name != "uri_path" && name != "x-delivery-count" && name != "x-acquired-count" &&
+         name != kReceiptHeader && name != kLastAttemptHeader;
 }
 
 std::optional<std::string> text_of(const FieldView& field) {

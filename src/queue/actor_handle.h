@@ -14,6 +14,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   using RoutedHandle::RoutedHandle;
 
   void settle_by_word(OwnWord word) override { tell<&AwakeQueue::settle_by_word>(std::move(word)); }
+  void read_header(const SettleRun& one, Requester from, uint64_t token) override {
+    tell<&AwakeQueue::read_header>(one, from, token);
+  }
   void settle_late(LateAnswer answer) override { tell<&AwakeQueue::settle_late>(answer); }
   void cancel_job(CancelRequest request) override {
     tell<&AwakeQueue::cancel_job>(std::move(request));

@@ -93,6 +93,10 @@ class AwakeQueue {
     if (word.overdue && ids_) ids_->holders().note_overdue(word);
     settlement_.settle(std::move(word));
   }
+  void read_header(const SettleRun& one, Requester from, uint64_t token) {
+    gets_.add({.from = from, .token = token, .held = one});
+    queue_.schedule();
+  }
   void settle_late(const LateAnswer& answer);
   void cancel_job(const CancelRequest& request);
   void announce_acks(const CommitAcks& acks);

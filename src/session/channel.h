@@ -13,6 +13,7 @@
 #include "session/consume/deadlines.h"
 #include "session/consume/direct_reply.h"
 #include "session/consume/pause_sweep.h"
+#include "session/consume/receipts.h"
 #include "session/consume/rejections.h"
 #include "session/consume/unacked.h"
 #include "session/owed_replies.h"
@@ -86,7 +87,7 @@ class Channel {
   /// Pauses or resumes the consumer, as its channel and its connection require now.
   void pause_consumer(Consumer& consumer);
   void flush_confirms();
-  /// Returns a delivery to its queue, although the client has not settled it.
+  /// Ends a delivery at once, although the client has not settled it on this channel.
   void take_back(uint64_t tag, Outcome outcome);
   /// What was put off to the end of the turn: credit, commits, confirms, figures.
   void end_turn();
@@ -96,6 +97,7 @@ class Channel {
   friend class ChannelEnding;
   friend class Deadlines;
   friend class IdTraffic;
+  friend class OwnWords;
   friend class Rejections;
   friend class RightsSweep;
 
@@ -197,9 +199,8 @@ class Channel {
                        ByteSpan first, ByteSpan rest);
 
   // own_word.cc
-  void settle_by_word(ByteSpan route, const PropertiesView& view);
-  void extend_deadline(const UnackedRun& run, uint64_t tag, uint32_t extension_ms);
-  void send_word(const UnackedRun& run, OwnWord word);
+  /// Moves the word to its queue. Returns false, and leaves it, if the delivery was overdue.
+  bool send_word(const UnackedRun& run, OwnWord& word);
 
   // consume.cc
   void on(const method::BasicConsume& m);
@@ -251,6 +252,10 @@ class Channel {
   /// Pauses or resumes some consumers if channel.flow or the unacknowledged deliveries require it.
   void pause_consumers();
   ByteSpan header_of(const Delivery& delivery, bool with_note = false);
+  /// Returns null unless a delivery from this queue that has to be acknowledged gets a receipt.
+  Receipts* receipts_for(const QueueHandle& queue, bool is_asked_for = false);
+  /// The result fits into a frame, and is valid until the next call.
+  ByteSpan with_receipt(ByteSpan header, ByteSpan receipt);
   /// Call it after the frames that body.bytes() went into. `tag` is 0 if nothing acknowledges it.
   void send_if_in_file(Body body, uint64_t tag) {
     if (body.in_file()) [[unlikely]]
@@ -320,7 +325,8 @@ class Channel {
   bool coming_back_ = false;
   std::optional<SteadyTime> timed_out_at_;  // closing because of it
   bool consumer_timeouts_ = false;          // a consumer came with one of its own
-  uint64_t last_timed_out_tag_ = 0;         // Up to this one, an unknown tag is no error.
+  /// Up to this one, an unknown tag is no error, because a timeout or amq.retry may have ended it.
+  uint64_t forgiven_tag_ = 0;
   LazyContainer<std::map<ConsumerId, uint64_t>> timeouts_of_cancelled_;  // in ms
   uint32_t convoy_ = 0;                     // of its publishes with confirms (kConvoyKey)
   std::string last_queue_;
@@ -347,6 +353,7 @@ class Channel {
 
   uint64_t delivery_tag_ = 0;  // last given
   Unacked unacked_;
+  std::unique_ptr<Receipts> receipts_;
   std::unique_ptr<Rejections> rejections_;
   std::unique_ptr<Deadlines> deadlines_;
   std::unordered_map<std::string, Consumer*> consumers_;  // by tag

@@ -127,6 +127,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   /// not each new consumer.
   bool qos_is_of_the_channel() const { return qos_is_of_the_channel_; }
   bool rejects_before_cancel() const { return rejects_before_cancel_; }
+  bool invents_message_ids() const { return invents_message_ids_; }
   const std::string& name() const { return name_; }
 
   template <class M>
@@ -389,7 +390,7 @@ class ConnectionImpl final : public Connection, public DeliverySink, public Turn
   uint32_t method_ = 0;  // the one being worked on (class and method id)
   std::string name_, mechanism_;
   FieldTable client_properties_;
-  bool qos_is_of_the_channel_ = false, rejects_before_cancel_ = false;
+  bool qos_is_of_the_channel_ = false, rejects_before_cancel_ = false, invents_message_ids_ = false;
   bool capability_cancel_ = false, capability_blocked_ = false, capability_auth_close_ = false;
   std::unique_ptr<Login> login_;
   std::unique_ptr<TokenWatch> token_;  // null for a local user

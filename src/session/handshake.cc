@@ -97,6 +97,7 @@ void ConnectionImpl::on(const method::ConnectionStartOk& m) {
   if (const FieldValue* value = client_properties_.find("product"); value && value->text()) {
     qos_is_of_the_channel_ = *value->text() == "py-amqp";
     rejects_before_cancel_ = value->text()->starts_with("Pika ");
+    invents_message_ids_ = *value->text() == "aiormq";
   }
   if (const FieldValue* value = client_properties_.find("capabilities"); value && value->table()) {
     auto announced = [table = value->table()](const char* name) {

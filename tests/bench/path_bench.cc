@@ -12,6 +12,7 @@
 //     lone_retry   Only every second message is, so that no neighbours fail together.
 //     dead_letter  Each message is rejected for good, and is consumed from the dead-letter queue.
 //     breaker      The queue has a breaker and isolates suspects, and nothing fails.
+//     protected    The queue is under `protect`, and nothing fails.
 //     groups       The messages have 100 keys, and nothing fails.
 //     group_retry  The messages have 100 keys, and each is retried once.
 #include <algorithm>
@@ -29,6 +30,7 @@
 #include "support/faulty_file_system.h"
 #include "support/manual_clock.h"
 #include "tarrymq/broker/broker.h"
+#include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
@@ -54,7 +56,7 @@ struct Kind {
   bool commits = true;  // The barrier runs within the measured part.
   Fate fate = Fate::acked;
   uint64_t fails_every = 1;
-  bool groups = false, breaker = false;
+  bool groups = false, breaker = false, is_protected = false;
 
   uint64_t failures_in(uint64_t messages) const {
     return fate == Fate::acked ? 0 : messages / fails_every;
@@ -70,6 +72,7 @@ constexpr Kind kKinds[] = {
     {.name = "lone_retry", .fate = Fate::retried, .fails_every = 2},
     {.name = "dead_letter", .fate = Fate::dead},
     {.name = "breaker", .breaker = true},
+    {.name = "protected", .is_protected = true},
     {.name = "groups", .groups = true},
     {.name = "group_retry", .fate = Fate::retried, .groups = true},
 };
@@ -186,6 +189,7 @@ struct Path {
     run_as_shard(to, [&] { consumer = std::make_unique<Wire>(*broker, to, settings); });
     log_in(*publisher);
     log_in(*consumer);
+    if (kind.is_protected) protect();
     declare_and_consume("path", "c", arguments_of(kind));
     if (kind.fate == Fate::dead) declare_and_consume("dead", "d", {});
     consumer->counting = true;
@@ -215,6 +219,16 @@ struct Path {
     tell(wire, method_frame(0, 10, 31, Encoder().u16(2047).u32(131072).u16(0).bytes));
     tell(wire, method_frame(0, 10, 40, Encoder().short_string("/").short_string("").u8(0).bytes));
     tell(wire, method_frame(1, 20, 10, Encoder().short_string("").bytes));
+  }
+  void protect() {
+    RetryRuleOperations& rules = *broker->management().retry_rules;
+    const Login login{.user = "guest"};
+    const auto plan = rules.plan_protection(login, {"/", "", "^pa"});
+    if (!plan) give_up("the queue cannot be protected");
+    rules.put(login, plan->rule, [](const auto& stored) {
+      if (!stored) give_up("the rule was refused");
+    });
+    tell(*publisher, "");
   }
   void declare_and_consume(std::string_view queue, std::string_view tag,
                            const Arguments& arguments) {

@@ -168,6 +168,31 @@ def a_planned_message_is_a_first_delivery_after_a_failover(cluster: Cluster) -> 
     check(not got.redelivered and not got.headers.get("x-delivery-count"), f"it is no first delivery: {got}")
 
 
+def a_receipt_of_the_old_leader_reaches_no_job(cluster: Cluster) -> None:
+    def first_job(node: Node) -> tuple[Any, str]:
+        wire = connect(node)
+        wire.confirm(1)
+        wire.consume(1, "q")
+        return wire, receive(wire, 1)[0].headers["x-tarry-receipt"]
+
+    def gives_up(wire: Any, receipt: str) -> bool:
+        wire.publish(1, "amq.retry", receipt, b"", {"x-retry-permanent": True}, flush=True)
+        return bool(wire.poll(DEADLINE_S)[0].ok)
+
+    leader = cluster.form()[0]
+    leader.api("protect/%2F", {"pattern": "^q$"}, "PUT")
+    wire = connect(leader)
+    wire.declare(1, "q")
+    wire.confirm(1)
+    wire.publish(1, "", "q", b"m", flush=True)
+    check(wire.poll(DEADLINE_S)[0].ok, "the job was refused")
+    old_wire, stale = first_job(leader)
+    leader.kill()
+    wire, receipt = first_job(cluster.start()[0])
+    check(not gives_up(wire, stale) and gives_up(wire, receipt), "the wrong receipt has counted")
+    old_wire.close()
+
+
 def a_confirmed_cancel_holds_after_a_failover(cluster: Cluster) -> None:
     def finds(node: Node, job: str) -> bool:
         wire = connect(node)

@@ -22,6 +22,7 @@ from .steps import Commit, Step, as_text
 BATCH = 10
 # These apply to programs without failures, by which a broker is compared with and without `protect`.
 WITHOUT_FAILURES = [
+    Known("receipt", [], normalises=interruptions.drop_receipt),
     Known("no-progress", [], leaves_out=interruptions.closes_without_progress),
     Known("second-crash", [], leaves_out=interruptions.kills_again, ends=interruptions.has_crashed_again),
     Known("crash-history", [], normalises=interruptions.drop_crashes),

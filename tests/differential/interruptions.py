@@ -47,6 +47,11 @@ def drop_counts(now: Situation, source: Source, event: Table) -> None:
             event.pop(name, None)
 
 
+def drop_receipt(_: Situation, __: Source, event: Table) -> None:
+    for name in "x-tarry-receipt", "x-tarry-last-attempt":
+        event.pop(name, None)
+
+
 def drop_crashes(now: Situation, _: Source, event: Table) -> None:
     """Only a queue that counts deliveries keeps a history."""
     if event.get("body") in crashed_bodies(now):

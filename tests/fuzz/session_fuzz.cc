@@ -50,6 +50,7 @@ class FuzzedSession final : public SessionTest {
     settings.outbound_high_bytes = 2000;
     access.vhost = std::make_shared<RoutingVhost>(home);
     home_queue_ = home.make_queue("q", flags & 64);
+    home.queues().back()->figures.is_protected = (flags & 64) != 0;
     access.vhost->queues["q"] = home_queue_;
     access.vhost->exchanges["f"] = {"q"};
     connect();

@@ -67,8 +67,8 @@ const checks = {
     check(dead.properties.headers['x-last-error'] === 'malformed', 'x-last-error');
     check(dead.properties.headers['x-death'][0].reason === 'rejected', 'reason');
   },
-  async 'a wrong tag and a bad header close the channel and settle nothing'(connection) {
-    for (const [key, headers, part] of [['99', {}, 'unknown delivery tag 99'],
+  async 'a wrong key and a bad header close the channel and settle nothing'(connection) {
+    for (const [key, headers, part] of [['undefined', {}, 'invalid routing key'],
                                         ['1', {'x-retry-delay': 'soon'}, 'x-retry-delay'],
                                         ['1', {'x-retry-delay': -1.5}, 'x-retry-delay']]) {
       const channel = await connection.createChannel();

@@ -7,6 +7,7 @@
 #include <string>
 #include <string_view>
 
+#include "tarrymq/amqp/extended_header.h"
 #include "tarrymq/amqp/method_writer.h"
 #include "tarrymq/amqp/methods.h"
 #include "tarrymq/amqp/spec_0_9_1.h"
@@ -42,11 +43,16 @@ inline std::byte* put_bytes(std::byte* at, ByteSpan bytes) {
   if (!bytes.empty()) std::memcpy(at, bytes.data(), bytes.size());
   return at + bytes.size();
 }
+inline std::byte* put_bytes(std::byte* at, const ExtendedHeader& header) {
+  header.write(at);
+  return at + header.size();
+}
 inline std::byte* put_frame_end(std::byte* at) {
   *at = std::byte{kFrameEnd};
   return at + 1;
 }
-inline std::byte* put_frame(std::byte* at, FrameType type, uint16_t channel, ByteSpan payload) {
+template <class Payload = ByteSpan>
+std::byte* put_frame(std::byte* at, FrameType type, uint16_t channel, const Payload& payload) {
   return put_frame_end(put_bytes(put_frame_head(at, type, channel, payload.size()), payload));
 }
 }  // namespace detail
@@ -103,13 +109,14 @@ class DeliverTemplate {
     prefix_bytes_ = static_cast<uint16_t>(writer.at() - prefix_.data());
   }
 
-  /// `route`: exchange and routing key as two short strings; `header`: content header payload.
-  template <FrameSink Sink>
-  void append(Sink& out, uint64_t delivery_tag, bool redelivered, ByteSpan route, ByteSpan header,
-              ByteSpan body, uint32_t frame_max) const {
+  /// `route`: exchange and routing key as two short strings; `header`: content header payload, as
+  /// bytes or as an ExtendedHeader.
+  template <FrameSink Sink, class Header>
+  void append(Sink& out, uint64_t delivery_tag, bool redelivered, ByteSpan route,
+              const Header& header, ByteSpan body, uint32_t frame_max) const {
     const bool one_frame = body.size() <= frame_max - kFrameOverheadBytes;
     const bool with_body = one_frame && !body.empty();
-    const size_t head_bytes = head_size(route, header);
+    const size_t head_bytes = head_size(route, header.size());
     std::byte* at = out.append(head_bytes + (with_body ? body.size() + kFrameOverheadBytes : 0));
     at = put_head(at, delivery_tag, redelivered, route, header);
     if (with_body) detail::put_frame(at, FrameType::body, channel_, body);
@@ -123,11 +130,12 @@ class DeliverTemplate {
  private:
   static constexpr size_t kTagAndBit = 9;  // delivery tag (8), redelivered (1)
 
-  size_t head_size(ByteSpan route, ByteSpan header) const {
-    return prefix_bytes_ + kTagAndBit + route.size() + 1 + header.size() + kFrameOverheadBytes;
+  size_t head_size(ByteSpan route, size_t header_bytes) const {
+    return prefix_bytes_ + kTagAndBit + route.size() + 1 + header_bytes + kFrameOverheadBytes;
   }
+  template <class Header>
   std::byte* put_head(std::byte* at, uint64_t delivery_tag, bool redelivered, ByteSpan route,
-                      ByteSpan header) const {
+                      const Header& header) const {
     std::memcpy(at, prefix_.data(), prefix_bytes_);
     store_be(at + 3,
              static_cast<uint32_t>(prefix_bytes_ - kFrameHeadBytes + kTagAndBit + route.size()));

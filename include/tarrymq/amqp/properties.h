@@ -30,6 +30,9 @@ inline bool has_property(ByteSpan header, uint16_t flag) {
 
 /// The header in which a dead letter carries its latest attempts (retry-spec 47).
 inline constexpr std::string_view kAttemptsHeader = "x-tarry-attempts";
+/// These two describe one delivery, and are never stored (retry-spec 57 and 58).
+inline constexpr std::string_view kReceiptHeader = "x-tarry-receipt",
+                                  kLastAttemptHeader = "x-tarry-last-attempt";
 
 /// A content header's payload looked at in place: class 60, weight, body size, flags, property
 /// list. All views borrow the payload. Made by parse(), which walks everything once and checks it,
@@ -45,8 +48,9 @@ struct PropertiesView {
       correlation_id, message_id, type, app_id, cluster_id;
   std::optional<uint64_t> timestamp;
   // What the header table holds at its top level, so that nobody has to look again.
-  bool has_cc = false, has_bcc = false, has_delivery_count = false, has_death = false,
-       has_delay = false;
+  bool has_cc = false, has_bcc = false;
+  bool has_receipt = false;  // It has kReceiptHeader or kLastAttemptHeader.
+  bool has_delivery_count = false, has_death = false, has_delay = false;
   bool has_fault = false;  // A framework has marked the message for its error queue.
 
   /// `payload`: of a content header frame. The error text says what was malformed (it becomes 501).
@@ -75,9 +79,8 @@ void append_with_last_error(std::string& out, ByteSpan header_payload, const Pro
 /// (retry-spec 15). Appends to `out`.
 void append_without_header(std::string& out, ByteSpan header_payload, const PropertiesView& view,
                            std::string_view name);
-/// Sets `out` to the header payload with encoded `entries` at the end of its table. It parses
-/// nothing, so the caller must know that their names are new. Returns false if the payload is cut.
-bool add_header_entries(std::string& out, ByteSpan header_payload, ByteSpan entries);
+/// The same without the two headers of a receipt. The view must have `has_receipt`.
+std::string without_receipt(ByteSpan header_payload, const PropertiesView& view);
 /// The header payload without its expiration property, and with other headers (dead-lettering).
 std::string without_expiration(ByteSpan header_payload, const PropertiesView& view,
                                const TableWriter& headers);

@@ -29,6 +29,7 @@ struct Delivery {
   uint32_t spared = 0;         // So many of the earlier returns were no failures (retry-spec 55).
   bool show_acquired = false;  // `counter` goes into x-acquired-count.
   MessageRole role = MessageRole::job;
+  bool is_last = false;  // A failure would end it. This is set only where it gets a receipt.
 
   /// What has the properties of a reply is a job to a client that awaits none from this queue.
   SettleRun to_settle(ConsumerId consumer, bool awaits_replies = false) const {

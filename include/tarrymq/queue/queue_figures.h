@@ -212,7 +212,7 @@ class QueueFigures {
   std::atomic<uint32_t> job_deadline_ms{0};      // Likewise.
   std::atomic<bool> isolates_suspects{false}, retries_rejected{false};
   std::atomic<bool> limits_bytes{false};         // max-length-bytes is set.
-  std::atomic<bool> retry_enabled{false};
+  std::atomic<bool> retry_enabled{false}, is_protected{false};
   std::atomic<bool> has_job_ids{false};
   /// It has job ids or refuses publishes when full, so its answer depends on earlier settlements.
   std::atomic<bool> judges_publishes{false};

@@ -72,6 +72,9 @@ class QueueHandle {
   virtual void publish(const PublishRequest& request) = 0;
   virtual void settle(Outcome outcome, std::span<const SettleRun> runs) = 0;
   virtual void settle_by_word(OwnWord word) = 0;
+  /// Answers with a message that the requester holds, without its body, or with none if it cannot
+  /// be read. Nothing changes. A stream does not answer.
+  virtual void read_header(const SettleRun& /*one*/, Requester /*from*/, uint64_t /*token*/) {}
   virtual void settle_late(LateAnswer /*answer*/) {}
   /// Only a queue whose figures have shown `has_job_ids` answers this.
   virtual void cancel_job(CancelRequest /*request*/) {}

@@ -97,6 +97,7 @@ struct ConsumeRequest {
   std::string name{};            // Names the consumer in the history of a failed message.
   std::shared_ptr<const SharedPrefetch> shared_prefetch{};  // Without it, the channel seems full.
   std::string host{};                                       // The client's address.
+  bool wants_receipts = false;
 };
 
 /// The deliveries that a deadline has taken from a consumer, and that it has yet to answer. They
@@ -187,7 +188,9 @@ struct OwnWord {
   std::vector<uint64_t> published_hashes{};  // It dies as rejected if one is its body_hash().
   bool free = false;     // It spends no attempt (job-spec 4). `delay_ms` is then set.
   bool overdue = false;  // A deadline settles it in the consumer's place.
-  DeliveryTag tag{};     // of an overdue delivery, for which a LateAnswer follows
+  /// Its receipt did not announce a last attempt, so no limit ends the message (retry-spec 58).
+  bool expects_more = false;
+  DeliveryTag tag{};  // of an overdue delivery, for which a LateAnswer follows
   // A publisher that wants a confirm sets the remaining fields, as in PublishRequest. The confirm
   // comes when the settlement is durable, and it is a refusal if the queue is gone.
   uint64_t publish_number = 0;

@@ -8,13 +8,16 @@
 
 namespace tarry {
 
-/// A publish to this exchange settles the delivery whose tag is the routing key (retry-spec 35).
+/// A publish to this exchange settles the delivery that its routing key names (retry-spec 35).
 /// The session handles it, and the exchange has no bindings.
 inline constexpr std::string_view kRetryExchange = "amq.retry";
 
 /// With this consumer argument, a link gets a name for each message in place of its exchange. The
 /// name is the same for all attempts, and no other message of the broker has it.
 inline constexpr std::string_view kIdentifyArgument = "tarry-identify";
+
+/// With this argument, a consumer of any queue gets receipts (retry-spec 57).
+inline constexpr std::string_view kReceiptsArgument = "x-tarry-receipts";
 
 /// The companion `amq.retry-<queue>` holds the messages of a queue that wait for a retry
 /// (retry-spec 18).

@@ -17,7 +17,7 @@ Result<void, PeerError> check_user_and_expiration(const PropertiesView& view, co
                                                   VhostPort& vhost, uint32_t& ttl_ms);
 
 /// Checks the headers CC and BCC. It returns the content header as queues store it, with BCC
-/// hidden (amqp/origin_note.h).
+/// hidden (amqp/origin_note.h), and without the headers of a receipt that a worker has copied.
 Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, ByteSpan header);
 
 struct JobCancel {

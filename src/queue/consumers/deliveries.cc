@@ -217,6 +217,8 @@ void Deliveries::serve(Consumer& consumer) {
       ++count;
     }
   }
+  if (queue_.settings().is_protected || consumer.request.wants_receipts)
+    settlement_.mark_last_attempts(std::span(consumer.batch).last(count));
   if (queue_.flow && !chooses)
     queue_.flow->note_calm_deliveries(std::span(consumer.batch).last(count));
   if (consumer.allowance == 1 && count > 0) [[unlikely]]

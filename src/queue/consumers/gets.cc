@@ -32,6 +32,7 @@ Fetch Gets::find(Request& request, Pick& pick) {
 
 /// Returns false if the request has to wait.
 bool Gets::answer(Request& request) {
+  if (request.held) return read_header(request, *request.held);
   for (;;) {
     Pick pick;
     const Fetch fetch = find(request, pick);
@@ -54,6 +55,17 @@ bool Gets::answer(Request& request) {
   }
   queue_.counts.add(Figure::got_empty);
   answers_.reply(request.from, request.token, {});
+  return true;
+}
+
+bool Gets::read_header(const Request& request, const SettleRun& held) {
+  MessageLog& log = *lanes_.at(held.lane).log;
+  Fetched fetched;
+  const Fetch fetch = log.read(held.run.first, fetched);
+  if (fetch == Fetch::pending && log.read_failure().empty()) return false;
+  Delivery delivery;
+  delivery.record.header = fetched.record.header;
+  answers_.reply(request.from, request.token, {.got = fetch == Fetch::ok ? &delivery : nullptr});
   return true;
 }
 

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "queue/consumers/settlement.h"
 #include "queue/core/fifo.h"
@@ -8,8 +9,8 @@
 
 namespace tarry {
 
-/// Answers basic.get, and the peeks of the HTTP API, in the order in which they came. A get waits
-/// while the next message is read from the disk.
+/// Answers basic.get, the peeks of the HTTP API and QueueHandle::read_header(), in the order in
+/// which they came. A request waits while its message is read from the disk.
 class Gets {
  public:
   struct Request {
@@ -21,6 +22,7 @@ class Gets {
     std::string host{};
     uint8_t syncs = 0;   ///< Flow::delivers_soon() uses these two.
     Ticket awaited = 0;
+    std::optional<SettleRun> held{};  ///< If it is set, the request only reads this message.
   };
 
   Gets(QueueContext& queue, Lanes& lanes, Answers& answers, Expiry& expiry,
@@ -42,6 +44,7 @@ class Gets {
 
  private:
   bool answer(Request& request);
+  bool read_header(const Request& request, const SettleRun& held);
   Fetch find(Request& request, Pick& pick);
   void hand_out(const Request& request, Pick& pick);
   bool refuse_if_disk_fails(const Request& request);

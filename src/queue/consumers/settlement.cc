@@ -119,6 +119,17 @@ void Settlement::add_counts(std::span<Delivery> deliveries) const {
   }
 }
 
+void Settlement::mark_last_attempts(std::span<Delivery> deliveries) const {
+  const QueueSettings& settings = queue_.settings();
+  const uint64_t limit = settings.delivery_limit.value_or(UINT64_MAX);
+  for (Delivery& one : deliveries) {
+    if (one.counter >= limit) [[unlikely]]
+      one.is_last = is_at_limit(settings, {.counter = one.counter, .spared = one.spared});
+  }
+  if (!settings.retry_enabled || !settings.retry.max_age_ms) return;
+  for (Delivery& one : deliveries) one.is_last |= retries_.is_too_old(one.record);
+}
+
 void Settlement::take_back(ConsumerId consumer, std::span<const Delivery> deliveries) {
   std::vector<SettleRun> runs;
   append_runs(runs, consumer, deliveries);
@@ -318,6 +329,7 @@ void Settlement::settle(OwnWord word) {
   const bool counts = !word.permanent && !word.free;
   // A missed deadline is a failure, unlike a consumer timeout.
   DeliveryEnd end = end_of(Outcome::reject_requeue, settled, settled.run.first);
+  end.expects_more = word.expects_more;
   const Return how = weigh(settled, settled.run.first,
                            {.comes_back = counts,
                             .failure = counts && settings.retry_enabled,

@@ -59,8 +59,11 @@ class Settlement {
   void note_redelivered(std::span<Delivery> deliveries) const {
     if (queue_.identity.type == QueueType::quorum) add_counts(deliveries);
   }
+  /// Sets `is_last` (retry-spec 58). Call it after note_redelivered().
+  void mark_last_attempts(std::span<Delivery> deliveries) const;
   void note_got(Delivery& delivery, ConnectionId by) {
     note_redelivered({&delivery, 1});
+    if (queue_.settings().is_protected) mark_last_attempts({&delivery, 1});
     looks_.note_deliveries({&delivery, 1});
     note_delivered(1, delivery.record.body.size());
     consumers_.other_workload({})->add(std::span(&delivery, 1), by, queue_.now_ms(), true);

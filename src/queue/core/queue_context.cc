@@ -48,6 +48,7 @@ void QueueContext::set_settings(QueueSettings settings) {
   set_storing_backlog(storing_backlog_);
   figures().stores_every_message.store(stores_every_message_, std::memory_order_relaxed);
   figures().retry_enabled.store(settings_.retry_enabled, std::memory_order_relaxed);
+  figures().is_protected.store(settings_.is_protected, std::memory_order_relaxed);
   figures().has_flow.store(settings_.flow != nullptr, std::memory_order_relaxed);
   const FlowSettings* jobs = settings_.jobs.get();
   ttl_starts_when_due_ =

@@ -8,6 +8,7 @@
 #include <tuple>
 
 #include "queue/failures/attempt_history.h"
+#include "tarrymq/amqp/extended_header.h"
 #include "tarrymq/amqp/origin_note.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
@@ -262,8 +263,8 @@ Rewritten rewrite_dead_letter(const Death& death) {
   if (view) out.priority = view->priority;
 
   thread_local GainedHeaders gained;
-  if (view && only_gains_headers(*view) &&
-      add_header_entries(out.header, death.header, gained.entries_for(death))) {
+  if (view && only_gains_headers(*view)) {
+    ExtendedHeader(death.header, gained.entries_for(death)).write(out.header);
     out.routing_keys.emplace_back(death.new_routing_key.value_or(routing_key));
     out.cycle_queues = cycle_queues(death, {});
     out.has_delivery_count = death.delivery_count > 0;

@@ -21,6 +21,7 @@ struct DeliveryEnd {
   bool uncountable = false;     // The queue counts deliveries, but the disk refuses writes.
   bool record_matters = false;  // It may have expired, or its worker may have published a copy.
   bool is_spared = false;       // This return is no failure (retry-spec 55).
+  bool expects_more = false;    // As in OwnWord.
   uint32_t least_delay_ms = 0;  // It is set aside after a crash (flow-spec 28).
   bool is_only_set_aside = false;
   uint32_t spared = 0;          // So many of the earlier ones were none.
@@ -33,7 +34,8 @@ struct DeliveryEnd {
 };
 
 inline bool is_at_limit(const QueueSettings& settings, const DeliveryEnd& end) {
-  if (!settings.delivery_limit || end.counter < *settings.delivery_limit) return false;
+  if (!settings.delivery_limit || end.counter < *settings.delivery_limit || end.expects_more)
+    return false;
   return !settings.limits_only_failures ||
          (!end.is_spared && end.earlier_failures() >= *settings.delivery_limit);
 }

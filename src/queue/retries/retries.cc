@@ -100,17 +100,21 @@ void Retries::decide(Lane& lane, Rejection rejection) {
   park(lane, rejection, record, verdict.fate == Fate::halt);
 }
 
+bool Retries::is_too_old(const RecordView& record) const {
+  const uint64_t now_ms = queue_.now_ms();
+  const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header).ms);
+  return now_ms - std::min(now_ms, born_ms) >
+         queue_.settings().retry.max_age_ms.value_or(UINT64_MAX);
+}
+
 RecordFacts Retries::facts_of(Rejection& rejection, const RecordView& record) const {
   const QueueSettings& settings = queue_.settings();
   OwnWord* word = rejection.word.get();
   const bool copied = word && !word->published_hashes.empty() &&
                       std::ranges::count(word->published_hashes, body_hash(record.body)) > 0;
   if (copied) word->error = kCopiedByWorker;
-  const uint64_t now_ms = queue_.now_ms();
-  const uint64_t born_ms = std::max(record.published_ms, due_time_of(queue_, record.header).ms);
-  return {copied,
-          now_ms - std::min(now_ms, born_ms) > settings.retry.max_age_ms.value_or(UINT64_MAX),
-          now_ms >= queue_.expires_ms(record, rejection.position.segment),
+  return {copied, is_too_old(record),
+          queue_.now_ms() >= queue_.expires_ms(record, rejection.position.segment),
           halts(settings) && queue_.flow && !key_of(rejection, record).empty()};
 }
 

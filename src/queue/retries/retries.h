@@ -42,6 +42,8 @@ class Retries {
   bool has_undecided_from(uint64_t time_ms) {
     return !undecided_.empty() && undecided_.front().rejected_ms <= time_ms;
   }
+  /// Returns true if the message has passed its maximum age (retry-spec 34).
+  bool is_too_old(const RecordView& record) const;
   bool is_undecided(uint8_t lane, const Position& position);
 
   /// `word` has the delay and the error text that a consumer has given, and gets its confirm here.

@@ -49,7 +49,7 @@ inline bool halts(const QueueSettings& settings) {
   if (!record)
     return {death || end.record_matters || settings.retry.max_age_ms ? Fate::read : Fate::wait};
   if (record->copied) death = EndCause::given_up;
-  if (!death && record->too_old) death = EndCause::max_age;
+  if (!death && record->too_old && !end.expects_more) death = EndCause::max_age;
   if (death && (!halts(settings) || !record->has_key)) return {Fate::end, *death};
   if (record->expired) return {Fate::end, EndCause::expired};
   return {death ? Fate::halt : Fate::wait};

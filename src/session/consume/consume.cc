@@ -47,6 +47,12 @@ void Channel::on(const method::BasicConsume& m) {
       return bad_argument(*field, "an integer of at least 0 (milliseconds)");
     timeout_ms = static_cast<uint64_t>(*value);
   }
+  bool wants_receipts = false;
+  if (auto field = find_field(m.arguments, kReceiptsArgument)) {
+    const auto value = field_value(*field).boolean();
+    if (!value) return bad_argument(*field, "a boolean");
+    wants_receipts = *value;
+  }
   std::string tag =
       m.consumer_tag.empty() ? "amq.ctag-" + random_name(22) : std::string(m.consumer_tag);
   if (consumers_.contains(tag) || (replies_ && replies_->tag == tag)) {
@@ -64,6 +70,7 @@ void Channel::on(const method::BasicConsume& m) {
   consumers_.emplace(tag, &consumer);
   consumer.no_ack = m.no_ack;
   consumer.identifies = connection_.login().of_link && find_field(m.arguments, kIdentifyArgument);
+  consumer.wants_receipts = wants_receipts;
   consumer.timeout_ms = timeout_ms;
   consumer_timeouts_ = consumer_timeouts_ || timeout_ms;
   consumer.limited = shared_prefetch_->limit() != 0;
@@ -74,6 +81,7 @@ void Channel::on(const method::BasicConsume& m) {
   request.from = connection_.requester();
   request.channel = number;
   request.no_ack = m.no_ack;
+  request.wants_receipts = wants_receipts;
   request.exclusive = m.exclusive;
   request.priority = priority;
   request.prefetch = m.no_ack && !is_stream ? 0 : prefetch_;
@@ -202,7 +210,10 @@ void Channel::get_answered(const std::shared_ptr<QueueHandle>& queue, const Queu
   connection_.send(number, method::BasicGetOk{tag, d.redelivered, names.exchange, names.routing_key,
                                               static_cast<uint32_t>(std::min<uint64_t>(
                                                   reply.message_count, UINT32_MAX))});
-  append_content(connection_.outbound(), number, connection_.fit_into_frame(header_of(d)),
+  Receipts* receipts = no_ack ? nullptr : receipts_for(*queue);
+  append_content(connection_.outbound(), number,
+                 receipts ? with_receipt(header_of(d), receipts->headers_for(tag, d.is_last))
+                          : connection_.fit_into_frame(header_of(d)),
                  d.record.body.bytes(), connection_.frame_max());
   send_if_in_file(d.record.body, tag);
   const SettleRun one = d.to_settle({}, connection_.awaits_replies_in(queue->identity));

@@ -42,6 +42,7 @@ struct ChannelConsumer {
   Channel* channel = nullptr;  // null once cancelled
   bool no_ack = false;
   bool identifies = false;             // kIdentifyArgument
+  bool wants_receipts = false;         // kReceiptsArgument
   bool running = false;                // consume-ok was given
   bool paused = false;                 // as the queue was told
   bool limited = false;                // channel-limited: gets only what it was granted

@@ -19,8 +19,8 @@ namespace {
 
 /// Most deliveries go out with their stored header, and this test is cheaper than header_of().
 inline bool has_plain_header(const Delivery& d) {
-  return !d.show_counter && !d.show_acquired && d.last_error.empty() &&
-         !may_have_hidden_headers(d.record.header);
+  return !(d.show_counter && (d.counter > 0 || may_have_delivery_count(d.record.header))) &&
+         !d.show_acquired && d.last_error.empty() && !may_have_hidden_headers(d.record.header);
 }
 
 }  // namespace
@@ -31,6 +31,20 @@ ByteSpan Channel::header_of(const Delivery& delivery, bool with_note) {
                                  without_hidden_headers(delivery.record.header, with_note));
 }
 
+/// A link settles on its own channel, and must not pass a receipt on.
+Receipts* Channel::receipts_for(const QueueHandle& queue, bool is_asked_for) {
+  if (!(is_asked_for || queue.figures().is_protected.load(std::memory_order_relaxed)) ||
+      connection_.login().of_link)
+    return nullptr;
+  if (!receipts_) receipts_ = std::make_unique<Receipts>(number);
+  return receipts_.get();
+}
+
+[[gnu::noinline]] ByteSpan Channel::with_receipt(ByteSpan header, ByteSpan receipt) {
+  thread_local std::string joined;
+  return connection_.fit_into_frame(ExtendedHeader(header, receipt).write(joined));
+}
+
 void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   OutboundBuffer& out = connection_.outbound();
   const uint32_t frame_max = connection_.frame_max();
@@ -38,6 +52,8 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
   // A shovel must not lend its owner's rights to what it carries. A webhook needs no note.
   const bool with_note = connection_.login().of_link && !consumer.identifies;
   const bool awaits_replies = connection_.awaits_replies_in(consumer.queue.handle->identity);
+  Receipts* const receipts =
+      consumer.no_ack ? nullptr : receipts_for(*consumer.queue.handle, consumer.wants_receipts);
   for (const Delivery& d : batch) {
     const uint64_t tag = ++delivery_tag_;
     redelivered_ += d.redelivered;
@@ -45,8 +61,18 @@ void Channel::deliver(Consumer& consumer, std::span<const Delivery> batch) {
     if (consumer.identifies) [[unlikely]]
       route = route_with_identity(*consumer.queue.handle, d);
     const ByteSpan header = has_plain_header(d) ? d.record.header : header_of(d, with_note);
-    consumer.frames.append(out, tag, d.redelivered, route, connection_.fit_into_frame(header),
-                           d.record.body.bytes(), frame_max);
+    const auto send = [&](const auto& fitting) {
+      consumer.frames.append(out, tag, d.redelivered, route, fitting, d.record.body.bytes(),
+                             frame_max);
+    };
+    if (!receipts) {
+      send(connection_.fit_into_frame(header));
+    } else {
+      const ByteSpan receipt = receipts->headers_for(tag, d.is_last);
+      const ExtendedHeader extended(header, receipt);
+      extended.size() + kFrameOverheadBytes <= frame_max ? send(extended)
+                                                         : send(with_receipt(header, receipt));
+    }
     send_if_in_file(d.record.body, tag);
     const SettleRun one = d.to_settle(consumer.id, awaits_replies);
     if (consumer.no_ack) {

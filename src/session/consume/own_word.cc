@@ -4,6 +4,8 @@
 #include "session/connection_impl.h"
 #include "tarrymq/amqp/delay.h"
 #include "tarrymq/runtime/error_text.h"
+#include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/throttled_log.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -11,11 +13,6 @@ namespace {
 
 constexpr std::string_view kRetryHeaders = "x-retry-";
 constexpr size_t kErrorBytesMax = 4096;
-
-struct WordHeaders {
-  OwnWord word;
-  uint32_t extension_ms = 0;  // If it is set, the publish settles nothing.
-};
 
 std::string in_words(const FieldValue& value) {
   return "the value '" + value.to_text() + "' of type '" + std::string(value.type_name()) + "'";
@@ -32,10 +29,12 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
   } else if (name == "x-retry-error") {
     if (!value.text()) return "expected a string";
     word.error = shortened_error(*value.text(), kErrorBytesMax);
-  } else if (name == "x-retry-permanent" || name == "x-retry-free") {
+  } else if (name == "x-retry-permanent" || name == "x-retry-free" || name == "x-retry-done") {
     const auto flag = value.boolean();
     if (!flag) return "expected a boolean";
-    (name == "x-retry-free" ? word.free : word.permanent) = *flag;
+    (name == "x-retry-free"   ? word.free
+     : name == "x-retry-done" ? headers.done
+                              : word.permanent) = *flag;
   } else if (name == "x-retry-extend") {
     const uint64_t extension_ms = delay_in(value).ms;
     if (extension_ms < 1 || extension_ms > UINT32_MAX)
@@ -44,7 +43,7 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
   } else if (name.starts_with(kRetryHeaders)) {
     // A silent no-op would cost its user a night.
     return "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, "
-           "x-retry-extend or x-retry-cancel";
+           "x-retry-extend, x-retry-done or x-retry-cancel";
   }
   return {};
 }
@@ -54,6 +53,8 @@ std::string find_conflict(const std::string& name, const WordHeaders& headers) {
   const OwnWord& word = headers.word;
   if (headers.extension_ms != 0 && name.starts_with(kRetryHeaders) && name != "x-retry-extend")
     return "expected no other x-retry- header beside x-retry-extend, which settles nothing";
+  if (headers.done && name.starts_with(kRetryHeaders) && name != "x-retry-done")
+    return "expected no other x-retry- header beside x-retry-done, which acknowledges the job";
   if (name == "x-retry-free" && word.free && (word.delay_ms.value_or(0) == 0 || word.permanent))
     return "expected it with an x-retry-delay of at least 1 and without x-retry-permanent";
   return {};
@@ -76,6 +77,13 @@ std::optional<PeerError> read_word(const PropertiesView& view, WordHeaders& head
   return std::nullopt;
 }
 
+/// aiormq, on which aio-pika and FastStream are built, gives every publish without an id a UUID.
+bool names_a_message(const ConnectionImpl& connection, const PropertiesView& view) {
+  constexpr size_t kUuidDigits = 32;
+  const size_t size = view.message_id.value_or("").size();
+  return size > 0 && !(size == kUuidDigits && connection.invents_message_ids());
+}
+
 /// Makes the confirm of a publish that goes to no queue.
 ConfirmRange answer_to(uint64_t publish_number, bool refused) {
   ConfirmRange range{};
@@ -86,37 +94,74 @@ ConfirmRange answer_to(uint64_t publish_number, bool refused) {
 
 }  // namespace
 
-/// Everything is checked before anything is settled. It needs no right: who holds a delivery may
-/// settle it.
-void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
-  const std::string_view key = split_route(route).routing_key;
-  const uint64_t tag = whole_number<uint64_t>(key).value_or(0);
+OwnWords::OwnWords(Channel& channel) : channel_(channel), connection_(channel.connection_) {}
+
+/// Everything is checked before anything is settled.
+void OwnWords::take(std::string_view routing_key, const PropertiesView& view) {
+  const auto receipt = Receipt::parse(routing_key);
+  const uint64_t tag = receipt ? receipt->tag : whole_number<uint64_t>(routing_key).value_or(0);
   if (tag == 0) {
     return connection_.fail(
-        this, PeerError::precondition_failed(
-                  "invalid routing key '" + std::string(key) + "' in a publish to exchange '" +
-                  std::string(kRetryExchange) +
-                  "': expected a delivery tag of this channel (a positive decimal number), or a "
-                  "queue with the header x-retry-cancel"));
+        &channel_, PeerError::precondition_failed(
+                       "invalid routing key '" + std::string(routing_key) +
+                       "' in a publish to exchange '" + std::string(kRetryExchange) +
+                       "': expected a delivery's header x-tarry-receipt, a delivery tag of this "
+                       "channel, or a queue with the header x-retry-cancel"));
   }
   WordHeaders headers;
-  if (const auto error = read_word(view, headers)) return connection_.fail(this, *error);
-  OwnWord& word = headers.word;
+  if (const auto error = read_word(view, headers)) return connection_.fail(&channel_, *error);
   // A link's delay is a receiver's Retry-After, which must not spend the queue's attempts faster.
-  word.only_lengthens = connection_.login().of_link;
-  const UnackedRun* run = unacked_.find_run(tag);
-  if (!run) {
-    if (connection_.blocked().departed()) return;
-    if (tag <= last_timed_out_tag_)
-      return confirms_ ? on_confirm(answer_to(expect_confirm(1), true)) : void();
+  headers.word.only_lengthens = connection_.login().of_link;
+  if (!receipt) {
+    const UnackedRun* run = channel_.unacked_.find_run(tag);
+    if (!run || run->queue->handle->identity.type == QueueType::stream ||
+        !names_a_message(connection_, view))
+      return carry_out(channel_, tag, std::move(headers));
+    return check_message_id(part_of(*run, static_cast<uint32_t>(tag - run->first_tag), 1),
+                            view.message_id.value_or(""), std::move(headers));
+  }
+  Channel* holder = connection_.channel(receipt->channel);
+  if (!holder || !holder->open() || !holder->receipts_ || !holder->receipts_->has_written(*receipt))
+    return ignore("its receipt is from another connection, or from a channel that has closed");
+  if (channel_.tx_ && holder != &channel_) {
     return connection_.fail(
-        this, PeerError::precondition_failed("unknown delivery tag " + std::string(key)));
+        &channel_, PeerError::precondition_failed(
+                       "a transaction can settle only the deliveries of its own channel, and this "
+                       "receipt is from channel " +
+                       std::to_string(receipt->channel)));
+  }
+  headers.word.expects_more = !receipt->is_last;
+  carry_out(*holder, tag, std::move(headers));
+}
+
+/// Only the queue knows the id. The connection takes no input meanwhile, so the order holds.
+void OwnWords::check_message_id(const UnackedRun& one, std::string_view id, WordHeaders headers) {
+  const uint64_t token = connection_.expect_reply(
+      channel_, true,
+      [tag = one.first_tag, id = std::string(id), headers = std::move(headers)](
+          Channel* channel, const QueueReply& reply) {
+        if (!channel) return;
+        // A message that cannot be read still has to be settled.
+        const auto view = PropertiesView::parse(reply.got ? reply.got->record.header : ByteSpan());
+        if (view && view->message_id != id)
+          return OwnWords(*channel).ignore("its message_id is not that of the delivery");
+        OwnWords(*channel).carry_out(*channel, tag, headers);
+      });
+  one.queue->handle->read_header(one.settle, connection_.requester(), token);
+}
+
+void OwnWords::carry_out(Channel& holder, uint64_t tag, WordHeaders headers) {
+  const UnackedRun* run = holder.unacked_.find_run(tag);
+  if (!run) {
+    return tag <= holder.delivery_tag_
+               ? answer(true)
+               : ignore("its delivery tag is not from this channel; send the receipt instead");
   }
   const QueueIdentity& queue = run->queue->handle->identity;
-  if (word.delay_ms &&
+  if (headers.word.delay_ms &&
       !run->queue->handle->figures().retry_enabled.load(std::memory_order_relaxed)) {
     return connection_.fail(
-        this,
+        &channel_,
         PeerError::precondition_failed(
             "invalid header 'x-retry-delay': queue '" + queue.name + "' in vhost '" + queue.vhost +
             (queue.type == QueueType::stream
@@ -124,41 +169,68 @@ void Channel::settle_by_word(ByteSpan route, const PropertiesView& view) {
                  : "' does not have retries enabled (declare it with "
                    "x-delayed-retry-min, or set a retry rule or an override)")));
   }
-  connection_.touch(*this);
-  if (headers.extension_ms != 0) return extend_deadline(*run, tag, headers.extension_ms);
-  (void)unacked_.take_one(tag, [&](const UnackedRun& one, int entries) {
+  connection_.touch(holder);
+  if (headers.extension_ms != 0)
+    return answer(holder.deadlines_ && !holder.deadlines_->extend(*run, tag, headers.extension_ms));
+  holder.forgiven_tag_ = std::max(holder.forgiven_tag_, tag);
+  headers.done ? acknowledge(holder, *run, tag) : reject(holder, tag, std::move(headers.word));
+}
+
+void OwnWords::acknowledge(Channel& holder, const UnackedRun& run, uint64_t tag) {
+  if (channel_.tx_) return channel_.settle_tag(tag, false, Outcome::ack);
+  const std::shared_ptr<QueueHandle> queue = run.queue->handle;
+  holder.take_back(tag, Outcome::ack);
+  if (!channel_.confirms_) return;
+  const auto confirm = [number = channel_.expect_confirm(1)](Channel* channel,
+                                                             const QueueReply& reply) {
+    if (channel) channel->on_confirm(answer_to(number, reply.error.has_value()));
+  };
+  connection_.queues().flush();
+  queue->sync(connection_.requester(), connection_.expect_reply(channel_, false, confirm));
+}
+
+void OwnWords::reject(Channel& holder, uint64_t tag, OwnWord word) {
+  (void)holder.unacked_.take_one(tag, [&](const UnackedRun& one, int entries) {
     if (entries > 0) ++one.queue->uses;
-    if (tx_) {
+    if (channel_.tx_) {
       if (entries >= 0) ++one.queue->uses;
-      hold_settlement({one, Outcome::nack_requeue, std::make_shared<OwnWord>(std::move(word))});
-      return;
+      return channel_.hold_settlement(
+          {one, Outcome::nack_requeue, std::make_shared<OwnWord>(std::move(word))});
     }
-    if (confirms_) {
-      word.publish_number = expect_confirm(1);
-      word.channel = number;
-      word.channel_serial = serial;
+    if (channel_.confirms_) {
+      word.publish_number = channel_.expect_confirm(1);
+      word.channel = channel_.number;
+      word.channel_serial = channel_.serial;
       word.from = connection_.requester();
     }
-    send_word(one, std::move(word));
+    if (!holder.send_word(one, word) && channel_.confirms_)
+      channel_.on_confirm(answer_to(word.publish_number, true));
     if (entries < 0) connection_.queues().release(*one.queue);
   });
 }
 
-void Channel::extend_deadline(const UnackedRun& run, uint64_t tag, uint32_t extension_ms) {
-  const bool too_late = deadlines_ && !deadlines_->extend(run, tag, extension_ms);
-  if (confirms_) on_confirm(answer_to(expect_confirm(1), too_late));
+/// That is usual after a reconnect, but it is also the only sign of a worker that names its
+/// deliveries wrongly.
+void OwnWords::ignore(std::string_view why) {
+  thread_local ThrottledLog log("session");
+  log.warn(fmt::format("{}: a publish to {} has no effect, because {}", connection_.name(),
+                       kRetryExchange, why),
+           connection_.vhost().name());
+  answer(true);
 }
 
-void Channel::send_word(const UnackedRun& run, OwnWord word) {
+void OwnWords::answer(bool refused) {
+  if (channel_.confirms_) channel_.on_confirm(answer_to(channel_.expect_confirm(1), refused));
+}
+
+bool Channel::send_word(const UnackedRun& run, OwnWord& word) {
   free_room(run);
   rejected_ += run.count();
-  if (deadlines_ && !deadlines_->end(run)) {
-    if (word.publish_number != 0) on_confirm(answer_to(word.publish_number, true));
-    return;
-  }
+  if (deadlines_ && !deadlines_->end(run)) return false;
   connection_.queues().flush();  // what was settled before it
   word.delivery = run.settle;
   run.queue->handle->settle_by_word(std::move(word));
+  return true;
 }
 
 }  // namespace tarry

@@ -141,7 +141,7 @@ void Rejections::retry(const UnackedRun& run) {
       word.permanent = true;
       word.error = kCopiedByWorker;
     }
-    channel_.send_word(part_of(run, i, 1), std::move(word));
+    channel_.send_word(part_of(run, i, 1), word);
   }
 }
 

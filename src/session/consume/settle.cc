@@ -61,15 +61,14 @@ void Channel::settle_through(uint64_t tag, Outcome outcome) {
 void Channel::settle_tag(uint64_t tag, bool multiple, Outcome outcome) {
   connection_.touch(*this);
   if (multiple && tag == 0) return settle_through(delivery_tag_, outcome);
-  const bool may_have_timed_out = tag > 0 && tag <= last_timed_out_tag_;
-  if (multiple && (may_have_timed_out || unacked_.contains(tag)))
-    return settle_through(tag, outcome);
+  const bool is_forgiven = tag > 0 && tag <= forgiven_tag_;
+  if (multiple && (is_forgiven || unacked_.contains(tag))) return settle_through(tag, outcome);
   const bool known =
       !multiple && unacked_.take_one(tag, [this, outcome](const UnackedRun& run, int entries) {
         if (entries > 0) ++run.queue->uses;
         settle_run(run, entries < 0, outcome);
       });
-  if (!known && !may_have_timed_out && !connection_.blocked().departed()) {
+  if (!known && !is_forgiven && !connection_.blocked().departed()) {
     connection_.fail(this,
                      PeerError::precondition_failed("unknown delivery tag " + std::to_string(tag)));
   }

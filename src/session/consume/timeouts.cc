@@ -94,7 +94,7 @@ bool Channel::check_timeouts(SteadyTime now) {
   }
   for (const uint64_t tag : tags) take_back(tag, Outcome::timed_out);
   if (tags.empty()) return true;
-  last_timed_out_tag_ = std::max(last_timed_out_tag_, tags.back());
+  forgiven_tag_ = std::max(forgiven_tag_, tags.back());
   connection_.touch(*this);
   return tags.size() < kTimedOutAtOnce;
 }

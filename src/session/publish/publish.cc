@@ -186,11 +186,11 @@ Channel::Fate Channel::publish_to_queues(const Way& way, PublishRequest& request
     if (is_job_cancel(view))
       connection_.id_traffic().cancel(*this, request, mandatory, view);
     else
-      settle_by_word(request.route, view);
+      OwnWords(*this).take(split_route(request.route).routing_key, view);
     return Fate::for_broker;
   }
   const ByteSpan sent_header = request.header;
-  if (view.has_cc || view.has_bcc) {
+  if (view.has_cc || view.has_bcc || view.has_receipt) {
     auto stored = check_sender_keys(view, sent_header);
     if (!stored) {
       connection_.fail(this, stored.error());
@@ -198,7 +198,7 @@ Channel::Fate Channel::publish_to_queues(const Way& way, PublishRequest& request
     }
     without_keys = std::move(*stored);
     // A transaction routes its publishes again at the commit.
-    if (view.has_bcc && !holds_publishes()) request.header = as_bytes(without_keys);
+    if (!holds_publishes()) request.header = as_bytes(without_keys);
   }
   if (!is_reply_route(request.route)) {
     const Way way = ask_way(request.route, view);
@@ -245,7 +245,7 @@ Channel::Fate Channel::publish_to_only_queue(PublishRequest& request, bool manda
 
 /// A publish in a transaction counts only when the commit routes it again.
 inline Channel::Way Channel::cached_way(ByteSpan route, const PropertiesView& view) {
-  if (view.has_cc || view.has_bcc) return {};
+  if (view.has_cc || view.has_bcc || view.has_receipt) return {};
   const RouteTargets* known = routes_.find(route, connection_.vhost().topology_version());
   if (known && holds_publishes()) routes_.forget_use();
   return {known};

@@ -44,7 +44,10 @@ Result<void, PeerError> check_user_and_expiration(const PropertiesView& view, co
 }
 
 Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, ByteSpan header) {
-  if (!view.has_cc && !view.has_bcc) return std::string(as_text(header));
+  const auto stored = [&] {
+    return view.has_receipt ? without_receipt(header, view) : std::string(as_text(header));
+  };
+  if (!view.has_cc && !view.has_bcc) return stored();
   auto table = FieldTable::decode(view.headers);
   if (!table) return PeerError::connection(reply::frame_error, table.error());
   for (const char* name : {"CC", "BCC"}) {
@@ -55,7 +58,8 @@ Result<std::string, PeerError> check_sender_keys(const PropertiesView& view, Byt
         value->to_text() + "' of type '" + std::string(value->type_name()) +
         "', expected an array of strings");
   }
-  if (!view.has_bcc) return std::string(as_text(header));
+  if (!view.has_bcc) return stored();
+  for (const std::string_view name : {kReceiptHeader, kLastAttemptHeader}) table->erase(name);
   hide_blind_keys(*table);
   return with_headers(header, *table);
 }

@@ -217,7 +217,7 @@ void Channel::commit_settlements() {
       if (!slice.has_room()) return false;
       const Transaction::Settlement& s = work->settlements[work->settled];
       tx_->room_is_free = s.makes_room();
-      s.word ? send_word(s.run, *s.word) : give_back(s.run, s.outcome);
+      s.word ? void(send_word(s.run, *s.word)) : give_back(s.run, s.outcome);
       tx_->room_is_free = false;
       const auto& queue = s.run.queue->handle;
       if (work->known.insert(queue.get()).second) work->queues.push_back(queue);

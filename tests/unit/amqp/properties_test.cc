@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include "tarrymq/amqp/delivered_header.h"
+#include "tarrymq/amqp/extended_header.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/table_writer.h"
 #include "unit/amqp/amqp_support.h"
@@ -278,12 +279,16 @@ TEST(Properties, Rule15_AQueueThatCountsNeverDeliversTheCountOfAClient) {
   }
 }
 
-TEST(AddHeaderEntries, RefusesAHeaderThatIsCutBeforeTheEndOfItsTable) {
+TEST(ExtendedHeader, LeavesAHeaderThatIsCutBeforeTheEndOfItsTable) {
   const std::string payload = with_everything().build(1);
   const size_t table_end = view_of(payload).headers_offset + view_of(payload).headers.size();
+  const std::string entry = "\1aV";
   std::string out;
-  for (size_t size = 0; size <= payload.size(); ++size)
-    EXPECT_EQ(add_header_entries(out, as_bytes(payload).first(size), {}), size >= table_end);
+  for (size_t size = 1; size <= payload.size(); ++size) {
+    ExtendedHeader(as_bytes(payload).first(size), as_bytes(entry)).write(out);
+    EXPECT_EQ(out == payload.substr(0, size), size < table_end);
+    EXPECT_EQ(out.size(), size + (size < table_end ? 0 : entry.size()));
+  }
 }
 
 TEST(TableWriter, ChangesTheFirstEntryOfANameAndKeepsTheOthersAsTheyAre) {

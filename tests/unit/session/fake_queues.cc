@@ -93,6 +93,9 @@ class FakeHandle final : public QueueHandle {
     if (DeliverySink* sink = word.from.home->find_sink(word.from.connection))
       sink->on_confirm({&range, 1});
   }
+  void read_header(const SettleRun&, Requester from, uint64_t token) override {
+    queue_->reply(from, token, {});
+  }
   void settle_late(LateAnswer answer) override {
     queue_->order.push_back("late");
     queue_->late.push_back(answer);

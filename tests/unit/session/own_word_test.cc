@@ -4,7 +4,7 @@
 namespace tarry::testing {
 namespace {
 
-class OwnWords : public SessionTest {
+class OwnWordTest : public SessionTest {
  protected:
   void open(bool confirms = false) {
     access.vhost->queues["q"] = home.make_queue("q", true);
@@ -30,7 +30,7 @@ class OwnWords : public SessionTest {
   }
 };
 
-TEST_F(OwnWords, Rule35_SettlesTheDeliveryWhoseTagIsTheRoutingKey) {
+TEST_F(OwnWordTest, Rule35_SettlesTheDeliveryWhoseTagIsTheRoutingKey) {
   open();
   word("2", {{"x-retry-delay", FieldValue::int32(60'000)},
              {"x-retry-error", FieldValue::text("no connection")},
@@ -46,16 +46,17 @@ TEST_F(OwnWords, Rule35_SettlesTheDeliveryWhoseTagIsTheRoutingKey) {
   EXPECT_FALSE(said.permanent);
   EXPECT_EQ(said.publish_number, 0u);
   EXPECT_TRUE(queue().published.empty());
-  // The others are still there, this one no more.
+  // The others are still there, and a settlement of this one is ignored.
   say(1, method::BasicAck{1, false});
   say(1, method::BasicAck{3, false});
   expect_nothing();
   EXPECT_EQ(queue().settled.size(), 2u);
   say(1, method::BasicAck{2, false});
-  expect_channel_close(1, 406, "unknown delivery tag 2", method_id::basic_ack);
+  expect_nothing();
+  EXPECT_EQ(queue().settled.size(), 2u);
 }
 
-TEST_F(OwnWords, Rule35_WithoutHeadersItIsARejectionThatSaysNothing) {
+TEST_F(OwnWordTest, Rule35_WithoutHeadersItIsARejectionThatSaysNothing) {
   open();
   word("1");
   expect_nothing();
@@ -65,7 +66,7 @@ TEST_F(OwnWords, Rule35_WithoutHeadersItIsARejectionThatSaysNothing) {
   EXPECT_FALSE(queue().words[0].permanent);
 }
 
-TEST_F(OwnWords, Rule35_ItComesBehindWhatWasSettledBefore) {
+TEST_F(OwnWordTest, Rule35_ItComesBehindWhatWasSettledBefore) {
   open();
   queue().order.clear();
   say(1, method::BasicAck{1, false});
@@ -75,40 +76,54 @@ TEST_F(OwnWords, Rule35_ItComesBehindWhatWasSettledBefore) {
   EXPECT_EQ(queue().order, (std::vector<std::string>{"settle", "word", "settle"}));
 }
 
-TEST_F(OwnWords, Rule35_AnUnknownTagIs406) {
-  open();
+TEST_F(OwnWordTest, Rule35_AnUnknownTagHasNoEffect) {
+  open(true);
   word("4");
-  expect_refused("unknown delivery tag 4");
-}
-
-TEST_F(OwnWords, Rule35_AnotherChannelsTagIs406) {
-  open();
+  expect(1, method_id::basic_nack);
   open_channel(2);
   word("1", {}, 2);
-  expect_channel_close(2, 406, "unknown delivery tag 1", method_id::basic_publish);
+  expect_nothing();
   EXPECT_TRUE(queue().words.empty());
 }
 
-TEST_F(OwnWords, Rule35_ATagTwiceIs406) {
+TEST_F(OwnWordTest, Rule35_ATagCountsOnce) {
   open();
   word("1");
   word("1");
-  expect_channel_close(1, 406, "unknown delivery tag 1", method_id::basic_publish);
+  expect_nothing();
   EXPECT_EQ(queue().words.size(), 1u);
 }
 
-TEST_F(OwnWords, Rule35_ARoutingKeyThatIsNoTagIs406) {
+TEST_F(OwnWordTest, Rule57_EachReceiptNamesItsDelivery) {
+  open();
+  queue().figures.is_protected = true;
+  deliver(0, std::vector<std::string>(120, "m"));
+  take();
+  std::vector<std::string> receipts;
+  for (size_t i = 1; i < got.size(); i += 3) {
+    const auto view = PropertiesView::parse(as_bytes(got[i].payload));
+    ASSERT_TRUE(view);
+    receipts.push_back(FieldTable::decode(view->headers)->find(kReceiptHeader)->to_text());
+  }
+  for (const std::string& receipt : receipts) word(receipt);
+  expect_nothing();
+  ASSERT_EQ(queue().words.size(), 120u);
+  for (uint32_t i = 0; i < 120; ++i) EXPECT_EQ(queue().words[i].delivery.run.first.ordinal, i + 3);
+}
+
+TEST_F(OwnWordTest, Rule35_ARoutingKeyThatIsNoTagIs406) {
   open();
   uint16_t channel = 1;
-  for (const char* key : {"", "0", "1x", "-1", "+1", "one", "18446744073709551616"}) {
+  for (const char* key : {"", "0", "1x", "-1", "+1", "one", "18446744073709551616", "0123456789.1",
+                          "0123456789.1.", "0123456789.70000.1", ".last"}) {
     word(key, {}, channel);
-    expect_channel_close(channel, 406, "expected a delivery tag", method_id::basic_publish);
+    expect_channel_close(channel, 406, "expected a delivery's header", method_id::basic_publish);
     EXPECT_TRUE(queue().words.empty());
     open_channel(++channel);
   }
 }
 
-TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
+TEST_F(OwnWordTest, Rule35_ABadHeaderIs406ThatNamesIt) {
   const std::pair<std::pair<std::string, FieldValue>, const char*> cases[] = {
       {{"x-retry-delay", FieldValue::text("soon")}, "'x-retry-delay'"},
       {{"x-retry-delay", FieldValue::int32(-1)}, "got the value '-1'"},
@@ -133,7 +148,7 @@ TEST_F(OwnWords, Rule35_ABadHeaderIs406ThatNamesIt) {
   }
 }
 
-TEST_F(OwnWords, Rule35_ADelayOfAnyIntegerIsTaken) {
+TEST_F(OwnWordTest, Rule35_ADelayOfAnyIntegerIsTaken) {
   open();
   word("1", {{"x-retry-delay", FieldValue{'L', INT64_MAX}}});  // The queue caps it.
   expect_nothing();
@@ -141,7 +156,7 @@ TEST_F(OwnWords, Rule35_ADelayOfAnyIntegerIsTaken) {
   EXPECT_EQ(queue().words[0].delay_ms, static_cast<uint64_t>(INT64_MAX));
 }
 
-TEST_F(OwnWords, Rule35_ADelayForAQueueWithoutRetriesIs406AndAnErrorTextIsNot) {
+TEST_F(OwnWordTest, Rule35_ADelayForAQueueWithoutRetriesIs406AndAnErrorTextIsNot) {
   open();
   consume("plain", "p");
   deliver(0, {"x", "y"}, "plain");
@@ -155,7 +170,7 @@ TEST_F(OwnWords, Rule35_ADelayForAQueueWithoutRetriesIs406AndAnErrorTextIsNot) {
   EXPECT_EQ(queue("plain").words.size(), 1u);
 }
 
-TEST_F(OwnWords, Rule35_AnErrorTextIsCutAt4KiBBetweenCharacters) {
+TEST_F(OwnWordTest, Rule35_AnErrorTextIsCutAt4KiBBetweenCharacters) {
   open();
   std::string text(4095, 'x');
   text += "\u00e9 and more";  // two bytes across the border
@@ -164,7 +179,7 @@ TEST_F(OwnWords, Rule35_AnErrorTextIsCutAt4KiBBetweenCharacters) {
   EXPECT_EQ(queue().words.at(0).error, std::string(4095, 'x'));
 }
 
-TEST_F(OwnWords, Rule35_TheConfirmComesWhenTheQueueGivesIt) {
+TEST_F(OwnWordTest, Rule35_TheConfirmComesWhenTheQueueGivesIt) {
   open(true);
   queue().confirm_at_once = false;
   publish(1, "", "plain", "x");
@@ -183,7 +198,7 @@ TEST_F(OwnWords, Rule35_TheConfirmComesWhenTheQueueGivesIt) {
   EXPECT_EQ(as<method::BasicAck>(got[0]).delivery_tag, 2u);
 }
 
-TEST_F(OwnWords, Rule35_UnderTxItTakesEffectAtCommit) {
+TEST_F(OwnWordTest, Rule35_UnderTxItTakesEffectAtCommit) {
   open();
   say(1, method::TxSelect{});
   expect(1, method_id::tx_select_ok);
@@ -204,7 +219,7 @@ TEST_F(OwnWords, Rule35_UnderTxItTakesEffectAtCommit) {
   EXPECT_EQ(queue().order, (std::vector<std::string>{"word", "settle", "sync"}));
 }
 
-TEST_F(OwnWords, Rule35_WhoOnlySettlesIsNoPublisherForAnAlarm) {
+TEST_F(OwnWordTest, Rule35_WhoOnlySettlesIsNoPublisherForAnAlarm) {
   open();
   word("1");
   pump();
@@ -216,7 +231,7 @@ TEST_F(OwnWords, Rule35_WhoOnlySettlesIsNoPublisherForAnAlarm) {
   EXPECT_FALSE(pipe.reading);
 }
 
-TEST_F(OwnWords, Rule35_TheErrorTextIsAHeaderOfTheNextDelivery) {
+TEST_F(OwnWordTest, Rule35_TheErrorTextIsAHeaderOfTheNextDelivery) {
   open();
   FakeQueue::Extra extra;
   extra.counter = 2;
@@ -241,7 +256,7 @@ TEST_F(OwnWords, Rule35_TheErrorTextIsAHeaderOfTheNextDelivery) {
   EXPECT_EQ(headers->find("mine")->integer(), 1);
 }
 
-TEST_F(OwnWords, Rule35_AHeaderStillFitsIntoOneFrame) {
+TEST_F(OwnWordTest, Rule35_AHeaderStillFitsIntoOneFrame) {
   access.vhost->add("q");
   open_connection(4096);
   open_channel(1);
