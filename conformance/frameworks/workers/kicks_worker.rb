@@ -1,21 +1,20 @@
-# An ordinary Kicks worker. It calls the bank, which the test plays (support/framework_rig.py).
-gem 'kicks', '3.3.0'
-require 'sneakers'
-require 'sneakers/runner'
-require 'socket'
+# frozen_string_literal: true
 
-Sneakers.configure(amqp: ENV['AMQP_URL'], vhost: '/', workers: 1, log_level: 'info')
+# An ordinary Kicks worker.
+gem 'kicks', '3.4.0'
+require "sneakers"
+require "sneakers/runner"
+require_relative "shop"
+
+Sneakers.configure(amqp: ENV.fetch("AMQP_URL"), vhost: "/", workers: 1, log_level: "info")
+# printed[0:]
 
 class Orders
   include Sneakers::Worker
-  from_queue 'orders', arguments: ENV['PRIORITIES'] ? {'x-max-priority' => 9} : {}
+  from_queue "orders", arguments: Shop::ARGUMENTS
 
-  def work_with_params(job, _delivery, properties)
-    attempt = (properties[:headers] || {}).fetch('x-delivery-count', 0) + 1
-    TCPSocket.open('127.0.0.1', ENV['BANK_PORT']) do |bank|
-      bank.puts("#{ENV['WORKER']} #{job} #{attempt}")
-      raise 'the bank does not answer' unless bank.read == 'ok'
-    end
+  def work_with_params(job, _delivery_info, properties)
+    Shop.handle(job, properties)
     ack!
   end
 end
