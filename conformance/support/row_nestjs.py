@@ -59,7 +59,7 @@ class NestjsWildcards(Nestjs):
     """With `wildcards: true`, Nest checks that the pattern and the routing key lead to the same handler."""
     exchange = "events"
     columns = columns_with(dependent_jobs, common=COLUMNS_OF_A_VARIANT)
-    in_ci = always_fails,
+    in_ci = odd_errors,
 
     def prepare(self) -> None:
         super().prepare()
