@@ -13,6 +13,7 @@ NAMED_JOB = rf"<({JOB})>"  # The bank writes this into each error.
 LAST_ERROR = b"\x0cx-last-errorS"
 METHOD, HEADER, BODY = 1, 2, 3
 CHANNEL_CLOSED_WITH_406 = struct.pack(">HHH", 20, 40, 406)
+CHANNEL_OPENED, CONSUMER_STARTED = struct.pack(">HH", 20, 11), struct.pack(">HH", 60, 21)
 
 
 def frames(source: socket.socket, target: socket.socket) -> Iterator[tuple[int, int, bytes]]:
@@ -40,6 +41,7 @@ class Relay:
         self.sockets: list[socket.socket] = []
         self.errors: list[tuple[str, str]] = []  # the job and the x-last-error of each delivery that had one
         self.refusals: list[bytes] = []  # the texts with which the broker has closed channels
+        self.refusals_of_consumers: list[bytes] = []  # the same for the channels that had a consumer
         self.listen()
 
     def listen(self) -> None:
@@ -83,10 +85,15 @@ class Relay:
 
     def read_deliveries(self, broker: socket.socket, worker: socket.socket) -> None:
         errors: dict[int, str] = {}  # by channel, until the body comes
+        consuming: dict[int, bool] = {}
         with contextlib.suppress(OSError):
             for kind, channel, payload in frames(broker, worker):
                 if kind == METHOD and payload.startswith(CHANNEL_CLOSED_WITH_406):
                     self.refusals.append(payload[7:-4])
+                    if consuming[channel]:
+                        self.refusals_of_consumers.append(payload[7:-4])
+                elif kind == METHOD and payload.startswith((CHANNEL_OPENED, CONSUMER_STARTED)):
+                    consuming[channel] = payload.startswith(CONSUMER_STARTED)
                 elif kind == HEADER and LAST_ERROR in payload:
                     rest = payload.partition(LAST_ERROR)[2]
                     errors[channel] = rest[4:4 + int.from_bytes(rest[:4])].decode(errors="replace")

@@ -134,6 +134,17 @@ def other_listeners(rig: Rig) -> None:
         check(rig.attempts(dropped) == [1], f"in {queue}, the job had the attempts {rig.attempts(dropped)}")
 
 
+@without_control
+def lost_connections(rig: Rig) -> None:
+    """The direct container goes on with the deliveries of a lost channel, and settles them on a new and empty one.
+
+    It does so without the recipe too, and the broker has to close that channel. No consumer's channel may be closed.
+    """
+    framework_columns.lost_connections(rig)
+    rig.relay.refusals = rig.relay.refusals_of_consumers + [
+        text for text in rig.relay.refusals if b"unknown delivery tag" not in text]
+
+
 class Spring(Framework):
     name, source = "spring", "spring/Shop.java"
     container = "simple"
@@ -162,7 +173,7 @@ class Spring(Framework):
 class SpringDirect(Spring):
     container = "direct"
     columns = columns_with(deployments, fatal_errors, own_customizer, own_factory, other_listeners,
-                           common=COLUMNS_OF_A_VARIANT)
+                           lost_connections, common=COLUMNS_OF_A_VARIANT)
     in_ci = own_customizer,
     reconnects_in_a_job = True
 
