@@ -1,8 +1,9 @@
 """The rows of Laravel, with its own polling worker and with the consumer of the driver.
 
-Debian does not have the driver, so CI runs none of these cells. They need PHP 8.5 with pcntl, sockets and SQLite, and
-TARRY_TEST_LARAVEL has to name a folder whose vendor/autoload.php provides laravel/framework 13.6.0 and
-vladimir-yuldashev/laravel-queue-rabbitmq 14.5.3, as in a project of Composer.
+Debian does not have the driver, so CI runs none of these cells. TARRY_TEST_LARAVEL has to name a folder whose
+vendor/autoload.php provides laravel/framework 13 and vladimir-yuldashev/laravel-queue-rabbitmq 15, as in a project of
+Composer. That folder decides the release, so there is no separate newest one. TARRY_TEST_LARAVEL_PHP names the
+interpreter if it is not `php`. It has to be PHP 8.3 or later, with pcntl, sockets and SQLite.
 """
 import contextlib
 import json
@@ -12,12 +13,15 @@ from typing import Any
 
 import pika
 
+import framework_columns
+import sources
 from framework_columns import columns_with
-from framework_rig import Call, Rig, ctl
-from frameworks import Framework
+from framework_rig import Call, Rig, ctl, without_control
+from frameworks import Framework, Recipe
 from harness import check, need, parameter, skip
 
 PROJECT = parameter("laravel", "")
+PHP = parameter("laravel_php", "php")
 
 
 def fails_once(rig: Rig, call: Call) -> str:
@@ -129,10 +133,10 @@ def times_out(rig: Rig) -> None:
 def unchanged(rig: Rig) -> None:
     """The queue is protected, and the worker still has only its own retries."""
     source = rig.folder / rig.framework.source
-    before = source.read_text(), rig.framework.command
+    before = source.read_text()
     rig.protect(limit=3)
-    source.write_text(before[0])
-    rig.framework.command = [*before[1], "--tries=3"]
+    source.write_text(before)
+    rig.framework.environment["RETRIES"] = "2"
     rig.start()
     rig.bad += rig.send(1, "refund")
     rig.send(10, "refund")
@@ -162,30 +166,45 @@ def older_rule(rig: Rig) -> None:
     own_settings(rig)
 
 
+@without_control
+def unprotected_queue(rig: Rig) -> None:
+    """The worker has the class, and its queue has no rule. Laravel follows --tries and $backoff by itself."""
+    rig.framework.apply(Recipe(rig.framework.name).lines)
+    rig.framework.environment["RETRIES"] = "2"
+    rig.start(workers=1)
+    rig.answer = lambda call: "down"
+    job, = rig.send(1, "refund", backoff=1)
+    rig.until(lambda: rig.notes and not rig.holds_jobs(), "Laravel has given up")
+    check(rig.attempts(job) == [1, 2, 3], f"the job had the attempts {rig.attempts(job)}")
+
+
+@without_control
+def changed_limit(rig: Rig) -> None:
+    framework_columns.changed_limit(rig, lambda job: [f"failed:{job}"], kind="refund")
+
+
 class Laravel(Framework):
     name, source, queue = "laravel", "laravel_artisan.php", "default"
-    command = ["php", source, "queue:work", "rabbitmq", "--sleep=0.02"]
+    command = [PHP, source, "queue:work", "rabbitmq", "--sleep=0.02"]
     columns = columns_with(dependent_jobs, dependent_jobs_fail, releases, unique_jobs, own_settings, times_out,
-                           unchanged, fails_after_crash, older_rule)
+                           unchanged, fails_after_crash, older_rule, unprotected_queue, changed_limit)
 
-    def apply(self, printed: list[str]) -> None:
-        *job_class, option, command = printed
-        (self.folder / "app").mkdir()
-        (self.folder / "app" / "RetryJob.php").write_text("\n".join(job_class))
-        super().apply([option])
-        self.command = [*self.command, *(word for word in command.split() if word.startswith("--"))]
-
-    def prepare(self) -> None:
+    @classmethod
+    def install(cls, newest: bool) -> str:
         if not PROJECT:
             skip("Debian lacks Laravel's driver for RabbitMQ, and TARRY_TEST_LARAVEL names no project that has it")
-        need("php")
+        need(PHP)
+        program = r"require 'vendor/autoload.php'; echo Illuminate\Foundation\Application::VERSION;"
+        return str(sources.run([PHP, "-r", program], 60, cwd=PROJECT))
+
+    def prepare(self) -> None:
         self.environment["COMPOSER_PROJECT"] = os.path.abspath(PROJECT)
-        if not any(word.startswith("--tries") for word in self.command):
+        if "RETRIES" in self.environment:
             self.command = [*self.command, f"--tries={int(self.environment['RETRIES']) + 1}"]
         for folder in "bootstrap/cache", "database/migrations":
             (self.folder / folder).mkdir(parents=True)
         for command in ["make:queue-batches-table"], ["make:queue-failed-table"], ["migrate", "--force"]:
-            self.run("php", self.source, *command, "--quiet")
+            self.run(PHP, self.source, *command, "--quiet")
         # The driver's rabbitmq:queue-declare takes no number for --max-priority.
         arguments = {"x-max-priority": 9} if "PRIORITIES" in self.environment else {}
         with pika.BlockingConnection(pika.URLParameters(self.url)) as connection:
@@ -193,11 +212,11 @@ class Laravel(Framework):
 
     def send(self, jobs: list[str], **options: Any) -> None:
         if jobs:
-            self.run("php", self.source, "send", json.dumps(options), *jobs)
+            self.run(PHP, self.source, "send", json.dumps(options), *jobs)
 
 
 class LaravelConsumer(Laravel):
-    command = ["php", Laravel.source, "rabbitmq:consume", "rabbitmq", "--sleep=0.02", "--prefetch-count=10"]
+    command = [PHP, Laravel.source, "rabbitmq:consume", "rabbitmq", "--sleep=0.02", "--prefetch-count=10"]
 
 
 ROWS = Laravel, LaravelConsumer

@@ -3,7 +3,7 @@
 namespace App;
 
 require getenv('COMPOSER_PROJECT').'/vendor/autoload.php';
-spl_autoload_register(fn ($class) => $class === RetryJob::class && require __DIR__.'/app/RetryJob.php');
+spl_autoload_register(fn ($class) => $class === RetryJob::class && require __DIR__.'/RetryJob.php');
 
 use Illuminate\Bus\Batchable;
 use Illuminate\Cache\RateLimiting\Limit;
@@ -39,12 +39,12 @@ abstract class Order implements ShouldQueue
     public function handle(): void
     {
         if ($this->batch()?->cancelled()) return;
-        match (bank($this->name, $this->attempts())) {
+        match ($answer = bank($this->name, $this->attempts())) {
             'ok' => null,
             'release' => $this->release(),
             'fail' => $this->fail(),
             'hang' => sleep(3600),
-            default => throw new \RuntimeException('the bank does not answer'),
+            default => throw new \RuntimeException('the bank does not answer: '.str_replace('HALF', "\xf0\x9f", $answer)),
         };
     }
 }
