@@ -93,20 +93,31 @@ function sendEmail(string $body, int $attempt): void
     }
 }
 
-// Rejects a delivery with an error text, on the channel that received it. Do not acknowledge it too.
+function headers(AMQPMessage $delivery): array
+{
+    return $delivery->has('application_headers') ? $delivery->get('application_headers')->getNativeData() : [];
+}
+
+// Reports a failure with its error text. The report names the delivery by its receipt, and takes the place of a reject.
 function fail(AMQPMessage $delivery, string $error, bool $permanent): void
 {
-    // Headers must fit into one frame, so the text is cut.
-    $headers = new AMQPTable(['x-retry-error' => mb_substr($error, 0, 1000), 'x-retry-permanent' => $permanent]);
-    $request = new AMQPMessage('', ['application_headers' => $headers]);
-    $delivery->getChannel()->basic_publish($request, 'amq.retry', (string) $delivery->getDeliveryTag());
+    $receipt = headers($delivery)['x-tarry-receipt'] ?? null;
+    if ($receipt === null) { // The queue is not protected.
+        $delivery->reject(requeue: !$permanent);
+        return;
+    }
+    // Headers must fit into one frame, so a long text loses its middle.
+    $text = strlen($error) > 24000 ? substr_replace($error, ' ... ', 12000, -12000) : $error;
+    $headers = new AMQPTable(['x-retry-error' => mb_scrub($text, 'UTF-8'), 'x-retry-permanent' => $permanent]);
+    $report = new AMQPMessage('', ['application_headers' => $headers]);
+    $delivery->getChannel()->basic_publish($report, 'amq.retry', $receipt);
 }
 
 // Works on one delivery. Returns false if the job will be retried.
 function handle(AMQPMessage $delivery): bool
 {
     $id = $delivery->has('message_id') ? $delivery->get('message_id') : '';
-    $headers = $delivery->has('application_headers') ? $delivery->get('application_headers')->getNativeData() : [];
+    $headers = headers($delivery);
     $attempt = ($headers['x-delivery-count'] ?? 0) + 1;
     if (isset($headers['x-last-error'])) {
         echo "$id: attempt $attempt, last error: {$headers['x-last-error']}\n";
