@@ -53,26 +53,31 @@ def send_email(body: bytes, attempt: int) -> None:
         raise ConnectionError("the mail server is busy")
 
 
-def fail(channel: BlockingChannel, delivery_tag: int, error: str, permanent: bool) -> None:
-    """Rejects a delivery with an error text. Use the channel that received it, and do not acknowledge it too."""
-    headers = {"x-retry-error": error[:1000], "x-retry-permanent": permanent}  # Headers must fit into one frame.
-    channel.basic_publish("amq.retry", str(delivery_tag), b"", pika.BasicProperties(headers=headers))
+def fail(channel: BlockingChannel, delivery_tag: int, receipt: str | None, error: str, permanent: bool) -> None:
+    """Rejects a delivery with an error text. Use the connection that received it."""
+    if not receipt:  # Only a protected queue gives receipts.
+        channel.basic_reject(delivery_tag, requeue=not permanent)
+        return
+    if len(error) > 2000:  # Headers must fit into one frame.
+        error = f"{error[:1000]} ... {error[-1000:]}"
+    headers = {"x-retry-error": error.encode(errors="replace").decode(), "x-retry-permanent": permanent}
+    channel.basic_publish("amq.retry", receipt, b"", pika.BasicProperties(headers=headers))
 
 
 def handle(channel: BlockingChannel, delivery_tag: int, properties: pika.BasicProperties, body: bytes) -> bool:
     """Works on one delivery. Returns False if the job will be retried."""
     job_id, headers = properties.message_id, properties.headers or {}
-    attempt = headers.get("x-delivery-count", 0) + 1
+    attempt, receipt = headers.get("x-delivery-count", 0) + 1, headers.get("x-tarry-receipt")
     if "x-last-error" in headers:
         print(f"{job_id}: attempt {attempt}, last error: {headers['x-last-error']}")
     try:
         send_email(body, attempt)
     except BadInput as error:  # The job goes to the dead-letter queue at once.
-        fail(channel, delivery_tag, str(error), permanent=True)
+        fail(channel, delivery_tag, receipt, str(error), permanent=True)
         print(f"{job_id}: gave up: {error}")
         return True
     except Exception as error:  # The broker delivers the job again after a delay.
-        fail(channel, delivery_tag, repr(error), permanent=False)
+        fail(channel, delivery_tag, receipt, repr(error), permanent=False)
         print(f"{job_id}: failed: {error!r}")
         return False
     channel.basic_ack(delivery_tag)  # Acknowledge only after the work is done.
