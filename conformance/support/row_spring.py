@@ -150,7 +150,8 @@ class Spring(Framework):
     container = "simple"
     columns = columns_with(deployments, flood, dependent_jobs, dependent_jobs_fail, fatal_errors, own_customizer,
                            own_factory, other_listeners)
-    in_ci: tuple[Callable[[Rig], None], ...] = always_fails, dependent_jobs, fatal_errors, odd_errors
+    in_ci: tuple[Callable[[Rig], None], ...] = (
+        always_fails, dependent_jobs, fatal_errors, odd_errors, framework_columns.lost_connections)
 
     @classmethod
     def install(cls, newest: bool) -> str:
