@@ -4,14 +4,13 @@ from contextlib import suppress
 from typing import Any
 
 from pika import BasicProperties
-from pika.adapters.blocking_connection import BlockingChannel
 from pika.exceptions import NackError
 from pika.spec import Basic
 
 
-def report_failure(channel: BlockingChannel, method: Basic.Deliver, properties: BasicProperties, error: BaseException,
+def report_failure(channel: Any, method: Basic.Deliver, properties: BasicProperties, error: BaseException,
                    *, permanent: bool = False, delay_ms: int | None = None) -> None:
-    """Call it in place of basic_nack, and in the connection's thread. `permanent` gives the job up."""
+    """Call it in place of basic_nack, in a thread that may use the channel. `permanent` gives the job up."""
     receipt = (properties.headers or {}).get("x-tarry-receipt")
     if not receipt:  # The queue is not protected.
         channel.basic_reject(method.delivery_tag, requeue=not permanent)
