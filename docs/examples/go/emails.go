@@ -12,7 +12,6 @@ import (
 	"fmt"
 	"log"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
@@ -118,12 +117,16 @@ func sendEmail(body []byte, attempt int64) error {
 	return nil
 }
 
-// fail rejects a delivery with an error text. Use the channel that received it, and do not acknowledge it too.
+// fail rejects a delivery with an error text. The receipt tells the broker which delivery has failed.
 func fail(ctx context.Context, channel *amqp.Channel, delivery amqp.Delivery, cause error, permanent bool) error {
+	receipt, ok := delivery.Headers["x-tarry-receipt"].(string)
+	if !ok { // The queue is not protected.
+		return delivery.Reject(!permanent)
+	}
 	// Headers must fit into one frame, so the text is cut.
-	headers := amqp.Table{"x-retry-error": fmt.Sprintf("%.1000s", cause), "x-retry-permanent": permanent}
-	tag := strconv.FormatUint(delivery.DeliveryTag, 10)
-	return channel.PublishWithContext(ctx, "amq.retry", tag, false, false, amqp.Publishing{Headers: headers})
+	text := strings.ToValidUTF8(fmt.Sprintf("%.1000s", cause), "?")
+	headers := amqp.Table{"x-retry-error": text, "x-retry-permanent": permanent}
+	return channel.PublishWithContext(ctx, "amq.retry", receipt, false, false, amqp.Publishing{Headers: headers})
 }
 
 // handle works on one delivery. The job has ended unless it will be retried.

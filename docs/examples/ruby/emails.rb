@@ -79,7 +79,8 @@ class Worker
   def work(jobs:)
     cancelled = proc { Thread.main.raise("the broker cancelled the consumer") }
     @channel.prefetch(10)
-    @channel.queue(QUEUE, durable: true).subscribe(manual_ack: true, on_cancellation: cancelled) do |info, properties, body|
+    queue = @channel.queue(QUEUE, durable: true)
+    queue.subscribe(manual_ack: true, on_cancellation: cancelled) do |info, properties, body|
       jobs -= 1 if handle(info.delivery_tag, properties, body)
     end
     # Bunny runs the block in a thread of its own, and raises no error here if the broker closes the channel.
@@ -97,11 +98,11 @@ class Worker
     puts "#{id}: attempt #{attempt}, last error: #{headers['x-last-error']}" if headers["x-last-error"]
     send_email(body, attempt)
   rescue BadInput => e # The job goes to the dead-letter queue at once.
-    fail_job(delivery_tag, e.message, permanent: true)
+    fail_job(delivery_tag, headers, e.message, permanent: true)
     puts "#{id}: gave up: #{e.message}"
     true
   rescue StandardError => e # The broker delivers the job again after a delay.
-    fail_job(delivery_tag, "#{e.class}: #{e.message}", permanent: false)
+    fail_job(delivery_tag, headers, "#{e.class}: #{e.message}", permanent: false)
     puts "#{id}: failed: #{e.class}: #{e.message}"
     false
   else
@@ -110,16 +111,18 @@ class Worker
     true
   end
 
-  # Rejects a delivery with an error text. Use the channel that received it, and do not acknowledge it too.
-  def fail_job(delivery_tag, error, permanent:)
+  # Rejects a delivery with an error text. The receipt tells the broker which delivery has failed.
+  def fail_job(delivery_tag, headers, error, permanent:)
+    receipt = headers["x-tarry-receipt"]
+    return @channel.reject(delivery_tag, !permanent) unless receipt # The queue is not protected.
+
     # Headers must fit into one frame, so the text is cut.
-    headers = { "x-retry-error" => error[0, 1000], "x-retry-permanent" => permanent }
-    @channel.basic_publish("", "amq.retry", delivery_tag.to_i.to_s, headers: headers)
+    report = { "x-retry-error" => error[0, 1000].scrub, "x-retry-permanent" => permanent }
+    @channel.basic_publish("", "amq.retry", receipt, headers: report)
   end
 end
 
-# Automatic recovery is off because delivery tags start again at 1 on a new connection.
-# A job that was still running could then reject another job, which has its tag by now.
+# This short program ends if it loses its connection. A real worker would leave automatic recovery on.
 url = ENV.fetch("AMQP_URL", "amqp://guest:guest@localhost:5672")
 connection = Bunny.new(url, automatically_recover: false, recover_from_connection_close: false)
 connection.start
