@@ -32,7 +32,7 @@ jobs:
       - name: Install git, without which the checkout would be an archive
         run: |
           apt-get update
-          apt-get install -y --no-install-recommends git ca-certificates
+          apt-get install -y --no-install-recommends git ca-certificates curl
           git config --system --add safe.directory "$GITHUB_WORKSPACE"
       - uses: actions/checkout@v5
         with:
@@ -52,6 +52,10 @@ jobs:
         with:
           go-version: "1.27"
           cache: false
+      - uses: dtolnay/rust-toolchain@master
+        with:
+          toolchain: "1.100"
+          components: clippy, rustfmt
       - uses: actions/setup-java@v5
         with:
           distribution: temurin

@@ -21,7 +21,7 @@ module TarryMQ
       receipt = properties[:headers]&.[]("x-tarry-receipt")
       return false unless receipt
 
-      delivery_info.channel.basic_publish("", "amq.retry", receipt, headers: headers)
+      delivery_info.channel.basic_publish("", "amq.retry", receipt, headers:)
       true
     end
 
