@@ -122,7 +122,8 @@ def test_f4_a_look_into_a_dead_letter_queue_costs_nothing(site, name):
             "count": 3, "ackmode": "reject_requeue_true", "encoding": "auto"})) == 3
         site.wait_for(name, messages_ready=3)
         channel, deliveries = site.work(name)
-        assert [next(deliveries)[1].headers for _ in bodies] == [one[1].headers for one in got]
+        for one in got:
+            assert next(deliveries)[1].headers | {"x-tarry-receipt": ""} == one[1].headers | {"x-tarry-receipt": ""}
         with pytest.raises(pika.exceptions.ChannelClosedByBroker):  # The tool fails, and hands nothing back.
             channel.queue_declare("missing", passive=True)
         site.wait_for(name, messages_ready=3)
@@ -396,8 +397,8 @@ def test_f4_whatever_takes_a_setting_away_says_so(site):
 def test_whatever_changes_a_protected_limit_or_target_says_so(site):
     site.declare("q")
     site.protect("--limit", "3")
-    contains(site.run("protect", ".*", "--limit", "4")[0], "The limit is now 4", "--framework prints")
-    assert "The limit is now" not in site.run("protect", ".*", "--jitter", "5")[0]
+    contains(site.run("protect", ".*", "--limit", "4")[0], "limit: from 3 to 4")
+    assert "limit: from" not in site.run("protect", ".*", "--jitter", "5")[0]
     for more in ["--dry-run"], []:
         contains(site.run("retry_rule_set", "slow", "^q", "--min", "5s", *more)[0], "what protect adds for 1 queue")
     policy = '{"dead-letter-exchange": "amq.fanout"}'

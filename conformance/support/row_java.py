@@ -9,9 +9,10 @@ from typing import Callable
 
 import sources
 from framework_columns import COLUMNS_OF_A_VARIANT, always_fails, columns_with, lost_connections, odd_errors
-from framework_rig import WORKERS, Rig, without_control
+from framework_rig import WORKERS, Rig
 from frameworks import Framework, Recipe
-from harness import check, need
+from harness import need
+from verdict_columns import verdict_columns
 
 JAVA = ["java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
 JAVAC = ["javac", "-J-XX:TieredStopAtLevel=1", "-Xlint:all", "-Werror", "-proc:none", "-parameters", "-d", "classes"]
@@ -54,40 +55,15 @@ def fetch_client(newest: bool) -> Path:
     return fetch("java", newest)
 
 
-@without_control
-def verdicts(rig: Rig) -> None:
-    """The worker gives up on one job, and names a delay of 1 s for another."""
-    rig.protect()
-    rig.start(workers=1)
-    rig.answer = lambda call: "down, refused" if call.job == refused else "down, busy" if call.attempt == 1 else "ok"
-    refused, busy = rig.send(2)
-    rig.bad.append(refused)
-    rig.finish()
-    rig.check_error_is_kept(refused)
-    check(rig.attempts(refused) == [1], f"the refused job had the attempts {rig.attempts(refused)}")
-    first_s, second_s = (call.began_s for call in rig.calls if call.job == busy)
-    check(second_s - first_s >= 0.99, f"the job came back after {second_s - first_s:.2f} s")
-
-
-@without_control
-def without_receipts(rig: Rig) -> None:
-    """On a queue that is not protected, the recipe rejects in the ordinary way."""
-    rig.broker.api("queues/%2F/failed-messages", {"durable": True}, "PUT")
-    rig.broker.api("policies/%2F/dead", {"pattern": "^orders$", "definition": {
-        "dead-letter-exchange": "", "dead-letter-routing-key": "failed-messages"}}, "PUT")
-    rig.framework.apply(Recipe(rig.framework.name).lines)
-    rig.start(workers=1)
-    rig.answer = lambda call: (
-        "down, refused" if call.job == refused else "down" if len(rig.attempts(call.job)) == 1 else "ok")
-    refused, _ = rig.send(2)
-    rig.bad.append(refused)
-    rig.finish()
+VERDICTS = verdict_columns("TarryMq.fail(channel, delivery, error);", """
+    if (error.getMessage().contains("refused")) TarryMq.giveUp(channel, delivery, error);
+    else TarryMq.fail(channel, delivery, error, java.time.Duration.ofSeconds(1));""")
 
 
 class Java(Framework):
     name, source = "java", "Worker.java"
-    columns = columns_with(verdicts, without_receipts)
-    in_ci: tuple[Callable[[Rig], None], ...] = always_fails, odd_errors, verdicts
+    columns = columns_with(*VERDICTS)
+    in_ci: tuple[Callable[[Rig], None], ...] = always_fails, odd_errors, VERDICTS[0]
     reconnects_in_a_job = True
 
     @classmethod

@@ -21,18 +21,10 @@ from verdict_columns import verdict_columns
 
 
 def unpack_newest_bunny(folder: Path) -> list[Path]:
-    """Returns the folders for Ruby's load path. The machine's own list of sources stays as it is."""
-    for name in "sources", "lists/partial", "cache/archives/partial":
-        (folder / name).mkdir(parents=True, exist_ok=True)
-    (folder / "sources" / "debian.sources").write_text(
-        f"Types: deb\nURIs: {sources.mirror()}\nSuites: sid\nComponents: main\nTargets: Packages\n"
-        f"Signed-By: {sources.KEYRING}\n")
-    settings = {"Dir::Etc::sourcelist": folder / "none", "Dir::Etc::sourceparts": folder / "sources",
-                "Dir::State::lists": folder / "lists", "Dir::Cache": folder / "cache", "APT::Sandbox::User": "root"}
-    apt = ["apt-get", *(f"-o{name}={value}" for name, value in settings.items())]
-    sources.run([*apt, "update", "--error-on=any"], 300)
+    """Returns the folders for Ruby's load path."""
+    environment = sources.private_apt(folder / "apt", "deb", ["sid"])
     with tempfile.TemporaryDirectory(dir=folder) as box:
-        sources.run([*apt, "download", "ruby-bunny/sid", "ruby-amq-protocol/sid"], 120, cwd=box)
+        sources.run(["apt-get", "download", "ruby-bunny", "ruby-amq-protocol"], 120, cwd=box, env=environment)
         trees = [folder / archive.stem for archive in Path(box).iterdir()]
         for tree in trees:
             if not tree.exists():

@@ -1,7 +1,6 @@
 """The row of Symfony Messenger. The pinned release is Debian 12's, and the newest is from Debian's later suites."""
 import fcntl
 import functools
-import os
 import shutil
 from pathlib import Path
 from typing import Any
@@ -27,19 +26,10 @@ def upstream(version: str) -> str:
 def fetch_newest() -> str:
     """Unpacks the newest Symfony below NEWEST, with the PHP and the libraries that it needs. Returns its version."""
     apt = NEWEST / "apt"
-    for name in "lists/partial", "cache/archives/partial":
-        (apt / name).mkdir(parents=True, exist_ok=True)
-    environment = os.environ | {"APT_CONFIG": str(apt / "apt.conf")}
+    NEWEST.mkdir(parents=True, exist_ok=True)
     with open(NEWEST / "lock", "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        (apt / "status").touch()  # With nothing installed, apt fetches every dependency.
-        (apt / "sources.list").write_text("".join(f"deb [signed-by={sources.KEYRING}] {sources.mirror()} {suite} main\n"
-                                                  for suite in ("sid", "experimental")))
-        places = {"Etc::sourcelist": "sources.list", "Etc::sourceparts": "none", "Etc::preferences": "preferences",
-                  "State::lists": "lists", "State::status": "status", "Cache": "cache"}
-        (apt / "apt.conf").write_text("".join(f'Dir::{key} "{apt / name}";\n' for key, name in places.items())
-                                      + 'APT::Sandbox::User "root";\n')
-        sources.run(["apt-get", "update", "--error-on=any"], 300, env=environment)
+        environment = sources.private_apt(apt, "deb", ["sid", "experimental"])
         offers = sources.run(["apt-cache", "madison", MESSENGER], 120, env=environment).splitlines()
         versions = [upstream(line.split("|")[1].strip()) for line in offers if "|" in line]
         version = max((one for one in versions if "~" not in one), key=numbers, default="")  # A tilde marks a beta.

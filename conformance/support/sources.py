@@ -8,6 +8,7 @@ import re
 import shutil
 import subprocess
 import tarfile
+from pathlib import Path
 
 import pytest
 
@@ -103,30 +104,28 @@ def mirror():
     skip("apt has no Debian 12 to take source packages from")
 
 
-def apt_environment():
-    """A configuration with nothing but the source packages of the releases above; its lists are fetched once."""
-    folder = os.path.join(KEPT, "apt")
-    config = os.path.join(folder, "apt.conf")
-    uri = mirror()
-    wanted = "".join("Types: deb-src\nURIs: %s\nSuites: %s\nComponents: main\nSigned-By: %s\n\n" % (uri, release, KEYRING)
-                     for release in sorted({s[2] for s in SOURCES.values()}))
-    sources = os.path.join(folder, "sources", "debian.sources")
-    environment = dict(os.environ, APT_CONFIG=config)
-    fetched = os.path.join(folder, "fetched")
-    if os.path.exists(fetched) and open(sources).read() == wanted:
+def private_apt(folder, kind, suites, refresh=True):
+    """Returns an environment in which apt has only these suites, of the kind deb or deb-src, and nothing installed.
+
+    The machine's own list of sources stays as it is. Without `refresh`, the lists of an earlier call will do.
+    """
+    folder = Path(folder)
+    wanted = "".join(f"{kind} [signed-by={KEYRING}] {mirror()} {suite} main\n" for suite in suites)
+    environment = dict(os.environ, APT_CONFIG=str(folder / "apt.conf"))
+    fetched = folder / "fetched"
+    if not refresh and fetched.exists() and fetched.read_text() == wanted:
         return environment
-    shutil.rmtree(folder, ignore_errors=True)
-    for name in ("sources", "lists/partial", "cache/archives/partial"):
-        os.makedirs(os.path.join(folder, name))
-    with open(config, "w") as file:
-        file.write('Dir::Etc::sourcelist "%s/none";\nDir::Etc::sourceparts "%s/sources";\n'
-                   'Dir::State::lists "%s/lists";\nDir::Cache "%s/cache";\n' % ((folder,) * 4))
-        # The archive is ours to read, not another user's.
-        file.write('APT::Sandbox::User "root";\n')
-    with open(sources, "w") as file:
-        file.write(wanted)
-    run(["apt-get", "update"], 120, env=environment)
-    open(fetched, "w").close()
+    for name in "lists/partial", "cache/archives/partial":
+        (folder / name).mkdir(parents=True, exist_ok=True)
+    (folder / "status").touch()
+    (folder / "sources.list").write_text(wanted)
+    places = {"Etc::sourcelist": "sources.list", "Etc::sourceparts": "none", "Etc::preferences": "preferences",
+              "State::lists": "lists", "State::status": "status", "Cache": "cache"}
+    # The archives are ours to read, not another user's.
+    (folder / "apt.conf").write_text("".join(f'Dir::{key} "{folder / name}";\n' for key, name in places.items())
+                                     + 'APT::Sandbox::User "root";\n')
+    run(["apt-get", "update", "--error-on=any"], 300, env=environment)
+    fetched.write_text(wanted)
     return environment
 
 
@@ -138,7 +137,8 @@ def unpack(what, into):
     with open(os.path.join(KEPT, "lock"), "w") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)   # suites run side by side, apt's folder is one
         if not os.path.exists(archive):
-            environment = apt_environment()
+            suites = sorted({source[2] for source in SOURCES.values()})
+            environment = private_apt(os.path.join(KEPT, "apt"), "deb-src", suites, refresh=False)
             box = os.path.join(KEPT, "sources", "in")
             shutil.rmtree(box, ignore_errors=True)
             os.makedirs(box)

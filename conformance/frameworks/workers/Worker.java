@@ -3,7 +3,6 @@
 import com.rabbitmq.client.*;
 import java.io.*;
 import java.net.Socket;
-import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
@@ -33,13 +32,7 @@ public class Worker {
         try {
             handle(new String(delivery.getBody()), attempt);
         } catch (IOException error) {
-            if (error.getMessage().contains("refused")) {
-                TarryMq.giveUp(channel, delivery, error);
-            } else if (error.getMessage().contains("busy")) {
-                TarryMq.fail(channel, delivery, error, Duration.ofSeconds(1));
-            } else {
-                channel.basicNack(tag, false, true);  // printed[1]
-            }
+            channel.basicNack(tag, false, true);  // printed[1]
             return;
         }
         channel.basicAck(tag, false);

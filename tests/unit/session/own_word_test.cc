@@ -130,8 +130,8 @@ TEST_F(OwnWordTest, Rule35_ABadHeaderIs406ThatNamesIt) {
       {{"x-retry-error", FieldValue::int32(5)}, "'x-retry-error'"},
       {{"x-retry-permanent", FieldValue::text("true")}, "expected a boolean"},
       {{"x-retry-dely", FieldValue::int32(5)},
-       "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, x-retry-extend or "
-       "x-retry-cancel"}};
+       "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, x-retry-extend, "
+       "x-retry-done or x-retry-cancel"}};
   open();
   uint16_t channel = 1;
   for (const auto& [header, part] : cases) {
