@@ -169,6 +169,21 @@ def test_r35_a_tag_with_another_jobs_message_id_fails_no_job(site, queue):
     assert worker.take().headers["x-last-error"] == "its own"
 
 
+@pytest.mark.parametrize("end", ["deadline", "deletion"])
+def test_r35_a_report_for_a_job_that_is_gone_is_refused(site, end):
+    worker, other = Worker(site, "a", "b"), Worker(site)
+    first, second = worker.take(), worker.take()
+    if end == "deletion":
+        site.api("queues/%2F/q", None, "DELETE")
+    else:
+        protect(site, "--deadline", "1s")
+        for _ in range(2):
+            until(lambda: other.get("q"), "an overdue job has come back")
+    assert not worker.report(first.tag, GIVE_UP, "a")
+    assert not worker.report(second.headers[RECEIPT], GIVE_UP)
+    worker.sync()
+
+
 def test_r35_the_ids_that_aiormq_invents_do_not_count(site):
     async def give_up():
         async with await aio_pika.connect(site.url) as connection:

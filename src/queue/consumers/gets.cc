@@ -59,10 +59,11 @@ bool Gets::answer(Request& request) {
 }
 
 bool Gets::read_header(const Request& request, const SettleRun& held) {
-  MessageLog& log = *lanes_.at(held.lane).log;
+  // After a deadline, the message may have ended, and the queue may have slept since.
+  const Lane* lane = lanes_.find(held.lane);
   Fetched fetched;
-  const Fetch fetch = log.read(held.run.first, fetched);
-  if (fetch == Fetch::pending && log.read_failure().empty()) return false;
+  const Fetch fetch = lane ? lane->log->read(held.run.first, fetched) : Fetch::none;
+  if (fetch == Fetch::pending && lane->log->read_failure().empty()) return false;
   Delivery delivery;
   delivery.record.header = fetched.record.header;
   answers_.reply(request.from, request.token, {.got = fetch == Fetch::ok ? &delivery : nullptr});

@@ -27,8 +27,12 @@ std::string read_header(const std::string& name, const FieldValue& value, WordHe
       return "expected " + std::string(kDelayForm) + ", at least 0";
     word.delay_ms = std::min<uint64_t>(delay.ms, INT64_MAX);
   } else if (name == "x-retry-error") {
-    if (!value.text()) return "expected a string";
-    word.error = shortened_error(*value.text(), kErrorBytesMax);
+    // Whatever a worker has caught, its report must not close the channel.
+    if (const auto* bytes = std::get_if<std::string>(&value.value)) {
+      word.error = shortened_error(*bytes, kErrorBytesMax);
+    } else if (value.type != 'V') {
+      word.error = shortened_error(value.to_text(), kErrorBytesMax);
+    }
   } else if (name == "x-retry-permanent" || name == "x-retry-free" || name == "x-retry-done") {
     const auto flag = value.boolean();
     if (!flag) return "expected a boolean";
@@ -136,9 +140,10 @@ void OwnWords::take(std::string_view routing_key, const PropertiesView& view) {
 
 /// Only the queue knows the id. The connection takes no input meanwhile, so the order holds.
 void OwnWords::check_message_id(const UnackedRun& one, std::string_view id, WordHeaders headers) {
+  const std::shared_ptr<QueueHandle> queue = one.queue->handle;  // It has to last until it answers.
   const uint64_t token = connection_.expect_reply(
       channel_, true,
-      [tag = one.first_tag, id = std::string(id), headers = std::move(headers)](
+      [queue, tag = one.first_tag, id = std::string(id), headers = std::move(headers)](
           Channel* channel, const QueueReply& reply) {
         if (!channel) return;
         // A message that cannot be read still has to be settled.
@@ -147,7 +152,7 @@ void OwnWords::check_message_id(const UnackedRun& one, std::string_view id, Word
           return OwnWords(*channel).ignore("its message_id is not that of the delivery");
         OwnWords(*channel).carry_out(*channel, tag, headers);
       });
-  one.queue->handle->read_header(one.settle, connection_.requester(), token);
+  queue->read_header(one.settle, connection_.requester(), token);
 }
 
 void OwnWords::carry_out(Channel& holder, uint64_t tag, WordHeaders headers) {
@@ -178,11 +183,11 @@ void OwnWords::carry_out(Channel& holder, uint64_t tag, WordHeaders headers) {
 
 void OwnWords::acknowledge(Channel& holder, const UnackedRun& run, uint64_t tag) {
   if (channel_.tx_) return channel_.settle_tag(tag, false, Outcome::ack);
-  const std::shared_ptr<QueueHandle> queue = run.queue->handle;
+  const std::shared_ptr<QueueHandle> queue = run.queue->handle;  // It has to last until it answers.
   holder.take_back(tag, Outcome::ack);
   if (!channel_.confirms_) return;
-  const auto confirm = [number = channel_.expect_confirm(1)](Channel* channel,
-                                                             const QueueReply& reply) {
+  const auto confirm = [queue, number = channel_.expect_confirm(1)](Channel* channel,
+                                                                    const QueueReply& reply) {
     if (channel) channel->on_confirm(answer_to(number, reply.error.has_value()));
   };
   connection_.queues().flush();

@@ -127,7 +127,6 @@ TEST_F(OwnWordTest, Rule35_ABadHeaderIs406ThatNamesIt) {
   const std::pair<std::pair<std::string, FieldValue>, const char*> cases[] = {
       {{"x-retry-delay", FieldValue::text("soon")}, "'x-retry-delay'"},
       {{"x-retry-delay", FieldValue::int32(-1)}, "got the value '-1'"},
-      {{"x-retry-error", FieldValue::int32(5)}, "'x-retry-error'"},
       {{"x-retry-permanent", FieldValue::text("true")}, "expected a boolean"},
       {{"x-retry-dely", FieldValue::int32(5)},
        "expected x-retry-delay, x-retry-error, x-retry-permanent, x-retry-free, x-retry-extend, "
@@ -146,6 +145,18 @@ TEST_F(OwnWordTest, Rule35_ABadHeaderIs406ThatNamesIt) {
     deliver(queue().consumers.size() - 1, {"again"});
     take();
   }
+}
+
+TEST_F(OwnWordTest, Rule35_AnErrorOfAnyTypeIsTaken) {
+  open();
+  word("1", {{"x-retry-error", {'x', "bytes"}}});
+  word("2", {{"x-retry-error", FieldValue::int32(503)}});
+  word("3", {{"x-retry-error", FieldValue()}});
+  expect_nothing();
+  ASSERT_EQ(queue().words.size(), 3u);
+  EXPECT_EQ(queue().words[0].error, "bytes");
+  EXPECT_EQ(queue().words[1].error, "503");
+  EXPECT_EQ(queue().words[2].error, "");
 }
 
 TEST_F(OwnWordTest, Rule35_ADelayOfAnyIntegerIsTaken) {
