@@ -28,9 +28,10 @@ def test_protect_and_the_manual_have_the_same_recipes(broker: Broker) -> None:
     used = set()
     for name, key in rows.items():
         printed, recipe = ctl(broker, "protect", ".*", "--framework", name, "--dry-run"), Recipe(name)
-        files = [line for file in recipe.files for line in (*(RECIPES / file).read_text().splitlines(), "")]
         assert (name, printed["breaker_by"], printed["configuration_note"]) == (name, key, recipe.note)
-        assert printed["configuration"] == files + recipe.lines
+        *files, lines = re.split(r"(?:#|//) ---- End of docs/recipes/\S+ ----\n\n", "\n".join(printed["configuration"]))
+        assert files == [(RECIPES / file).read_text() for file in recipe.files]
+        assert lines.splitlines() == recipe.lines
         assert example(f"{name}-lines").splitlines() == recipe.lines
         used.update(recipe.files)
     assert sorted(printed["frameworks"]) == sorted(rows)

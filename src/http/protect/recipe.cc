@@ -25,7 +25,12 @@ Recipe recipe_for(std::string_view framework) {
   parts.resize(3);
   std::string text;
   for (const std::string_view name : split(parts[0], " ")) {
-    if (name != "Files:") text.append(recipe_file(name)).append("\n");
+    if (name == "Files:") continue;
+    text.append(recipe_file(name))
+        .append(name.ends_with(".py") || name.ends_with(".rb") ? "#" : "//")
+        .append(" ---- End of docs/recipes/")
+        .append(name)
+        .append(" ----\n\n");
   }
   text = std::string(without_white_space(text + parts[2]));
   Recipe recipe{absl::StrReplaceAll(std::string(without_white_space(parts[1])), {{"\n", " "}}), {}};
