@@ -21,6 +21,7 @@ from framework_columns import FULL_SIZE
 from framework_rig import Rig, compare, ctl
 from frameworks import Framework
 from harness import Broker, Fail, parameter
+from row_go import Amqp091Go
 from row_python import Pika
 
 pytestmark = pytest.mark.clients
@@ -58,3 +59,21 @@ HARMFUL: list[Column] = [columns.flood, columns.total_outage, columns.partial_ou
 def test_the_same_delays_alone_do_harm(row: type[Framework], column: Column, broker: Broker) -> None:
     with OnlyRetries(broker.start(), row) as rig, pytest.raises(Fail, match="healthy jobs"):
         column(rig)
+
+
+class GoByTag(Amqp091Go):
+    """It names a failed job by its delivery tag, and still acknowledges by receipt."""
+
+    def prepare(self) -> None:
+        recipe = self.folder / "tarrymq.go"
+        recipe.write_text(recipe.read_text().replace("\treturn true, channel.Publish(", """\
+            if headers["x-retry-error"] != nil { receipt = fmt.Sprint(delivery.DeliveryTag) }
+            return true, channel.Publish("""))
+        super().prepare()
+
+
+if FULL_SIZE:  # Which job a stale tag hits depends on the timing.
+    def test_a_report_by_tag_is_found_on_another_job(broker: Broker) -> None:
+        with Rig(broker.start(), GoByTag) as rig, pytest.raises(Fail, match="another job's error"):
+            columns.lost_connections(rig)
+            rig.check_reports()
