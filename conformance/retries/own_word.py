@@ -317,7 +317,7 @@ def the_documented_consumer(broker):
             figures(broker, "example")["messages"] == figures(broker, "example")["messages_delayed"] == 2),
             "all handled")
         (headers, body), = drain(channel, "failed", 1)
-        check(body == "malformed" and headers["x-last-error"] == "no such account", "%s %r" % (body, headers))
+        check(body == "malformed" and headers["x-last-error"] == "Malformed('no such account')", "%s %r" % (body, headers))
         due_in_s = figures(broker, "example")["next_due_at"] / 1000 - time.time()
         over = time.monotonic() - began
         check(30 - over - 1 < due_in_s <= 30.5, "due in %.1f s, not 30 less %.1f" % (due_in_s, over))
