@@ -66,7 +66,9 @@ bool Gets::read_header(const Request& request, const SettleRun& held) {
   if (fetch == Fetch::pending && lane->log->read_failure().empty()) return false;
   Delivery delivery;
   delivery.record.header = fetched.record.header;
-  answers_.reply(request.from, request.token, {.got = fetch == Fetch::ok ? &delivery : nullptr});
+  QueueReply reply;
+  if (fetch == Fetch::ok) reply.got = &delivery;
+  answers_.reply(request.from, request.token, reply);
   return true;
 }
 
