@@ -53,7 +53,7 @@ def test_a_second_call_changes_only_what_it_names(rig):
     assert changed("--group-by", "user-id", "--no-dead-letter-queue") == ["dead_letter_queue", "group_by"]
     assert changed("--framework", "Celery") == ["job_due_by"]
     contains(rig.run(*call, "--framework", "celery", "--deadline", "10m")[0],
-             "job_deadline: from none to 10m", "task_acks_late", "grouped by user-id")
+             "job_deadline: from none to 10m", "use_tarrymq_retries", "grouped by user-id")
     entries = rig.api("GET", "audit?kind=retry_rule")["items"]
     assert [e["action"] for e in entries] == ["change"] * 6 + ["create"]
     assert entries[0]["name"] == "protect-shop" and entries[0]["new"] == entries[0]["old"] | {"job_deadline": 600000}

@@ -291,7 +291,7 @@ check('a queue is protected after a preview, and the form keeps all of such a ru
   await button(page, 'Protect').click();
   await dialog(page).getByText('is dead-lettered at once').waitFor();
   await dialog(page).getByLabel('Framework').selectOption('celery');
-  await dialog(page).getByText('task_acks_late').waitFor();
+  await dialog(page).getByText('use_tarrymq_retries(app)').waitFor();
   await looks_right(page, 'flow-dialog-protect');
   equal((await api.call('GET', HERE)).retry_rule, null, 'the rule after a preview');
   await button(dialog(page), 'Protect').click();
