@@ -223,11 +223,14 @@ def test_r57_a_copy_keeps_neither_header(site):
     assert [worker.take().headers for _ in range(4)] == [{"mine": 1}] * 4
 
 
-def test_r57_a_shovel_passes_no_receipt_on(site):
+@pytest.mark.parametrize("as_is", [False, True])
+def test_r57_a_shovel_passes_no_receipt_on(site, as_is):
+    """What moves as it is skips the checks of a publish, so only the link can remove the receipt."""
     worker = Worker(site, "a")
     worker.declare(1, "target")
     site.api("parameters/shovel/%2F/s", {"value": {
-        "src-uri": site.url, "src-queue": "q", "dest-uri": "amqp://", "dest-queue": "target"}}, "PUT")
+        "src-uri": site.url, "src-queue": "q", "dest-uri": "amqp://", "dest-queue": "target", "dest-as-is": as_is,
+    }}, "PUT")
     assert until(lambda: worker.get("target"), "it has moved").headers == {}
 
 
