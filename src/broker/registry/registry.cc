@@ -7,6 +7,7 @@
 #include "broker/policy/rule_choice.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/table_memory.h"
 #include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/invariant.h"
