@@ -281,6 +281,7 @@ void Sessions::end(const std::string& handle, const std::string& back_to,
     ended->is_logged_out = true;
     if (!ended->is_renewing) revoke(*ended);
   }
+  if (back_to.empty()) return done(back_to);
   // It stays in the browser's history, so it must be of no use for a login here.
   const auto grant = provider_.check(hint, Bearer::client).grant;
   if (hint.size() > kHintBytesMax || (grant && !grant->scopes().empty())) hint.clear();

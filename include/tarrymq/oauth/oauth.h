@@ -98,7 +98,8 @@ class OAuth {
   void finish_login(const BrowserLogin& login, const std::string& code,
                     const Done<PageSession>& done);
   void check_session(const std::string& id, const Done<TokenCheck>& done);
-  /// Answers with the provider's page for a logout, or else with `back_to`.
+  /// Answers with the provider's page for a logout, or else with `back_to`. If that is empty, it
+  /// does not ask the provider.
   void end_session(const std::string& handle, const std::string& back_to,
                    const Done<std::string>& done);
 

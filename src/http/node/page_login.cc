@@ -180,7 +180,9 @@ void take_back_from_provider(OAuth& oauth, LoginGuard& guard, const Site& site,
                              session.problem);
       if (names_resource) site.set(response, "resource");
       // The browser loses the cookies of its earlier session, and could no longer end that.
-      oauth.end_session(login.handle, "", [](const std::string&) {});
+      return oauth.end_session(login.handle, "", [responder, response](const std::string&) {
+        responder.send(response);
+      });
     }
     responder.send(std::move(response));
   };
