@@ -17,7 +17,7 @@
 namespace tarry::cluster {
 
 /// The storage formats that this program can read and write as a member of a cluster.
-inline constexpr uint32_t kClusterFormatMin = 15, kClusterFormatMax = 17;
+inline constexpr uint32_t kClusterFormatMin = 15, kClusterFormatMax = 18;
 
 /// Says that a machine has run without a break since its node had all confirmed data.
 struct UnbrokenRun {

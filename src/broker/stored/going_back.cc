@@ -24,7 +24,7 @@ std::optional<uint32_t> minor_number(std::string_view version) {
 
 /// Returns the newest format that a version reads as this one writes it, or 0 if there is none.
 uint32_t format_of_version(uint32_t minor) {
-  return minor >= 24 ? 17 : minor >= 22 ? 16 : minor == 21 ? 15 : 0;
+  return minor >= 27 ? 18 : minor >= 24 ? 17 : minor >= 22 ? 16 : minor == 21 ? 15 : 0;
 }
 
 bool has_priority_lanes(const DataSurvey& data) {
