@@ -45,11 +45,6 @@ Result<FlowValues, std::string> flow_values_from_json(const nlohmann::json& obje
 Result<GroupException, std::string> exception_from_json(const nlohmann::json& object);
 nlohmann::json to_json(const GroupException& exception);
 
-/// These objects look the same in the HTTP API and in a definitions file.
-nlohmann::json to_json(const UserInfo& user);
-nlohmann::json to_json(const PermissionInfo& permission);
-nlohmann::json to_json(const TopicPermissionInfo& permission);
-
 // Templates and scripts often write a JSON value with another type than its field has. These
 // functions convert such a value if it can mean only one thing, and return nothing otherwise.
 

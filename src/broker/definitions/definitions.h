@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/session/vhost_port.h"
@@ -32,11 +33,7 @@ struct Defined {
 enum class FileOrigin : uint8_t { tarrymq, unknown, lavinmq, rabbitmq_3, rabbitmq_4 };
 inline bool is_foreign(FileOrigin origin) { return origin >= FileOrigin::lavinmq; }
 
-/// What a file says about a vhost. An existing vhost keeps what the file does not mention.
-struct VhostDefinition {
-  std::optional<std::string> description, default_queue_type;
-  std::optional<std::vector<std::string>> tags;
-  std::optional<bool> protected_from_deletion, tracing{};
+struct VhostDefinition : VhostFields {
   FileOrigin origin = FileOrigin::unknown;
 };
 

@@ -24,24 +24,6 @@ namespace {
 
 using nlohmann::json;
 
-json vhost_json(const VhostInfo& about) {
-  json metadata = {{"description", about.description}, {"tags", about.tags}};
-  if (!about.default_queue_type.empty()) metadata["default_queue_type"] = about.default_queue_type;
-  if (about.protected_from_deletion) metadata["protected_from_deletion"] = true;
-  // RabbitMQ reads the metadata. The same fields beside it are for programs that expect them there.
-  json out = metadata;
-  out["name"] = about.name;
-  out["metadata"] = std::move(metadata);
-  return out;
-}
-
-json policy_value_json(const PolicyInfo& policy) {
-  return {{"pattern", policy.pattern},
-          {"apply-to", policy.apply_to},
-          {"priority", policy.priority},
-          {"definition", to_json(policy.definition)}};
-}
-
 /// An exclusive queue belongs to its connection. A transient queue with a name of the server's is
 /// of no use elsewhere either, and RabbitMQ refuses a file that has a binding to one.
 bool is_exported(const QueueEntry& queue) {
@@ -175,7 +157,7 @@ class Export {
     for (const UserInfo& user : users) out_.add("users") = to_json(user);
     const std::vector<VhostInfo> vhosts = broker_.vhosts->list_without_totals();
     for (const VhostInfo& vhost : vhosts) {
-      out_.add("vhosts") = vhost_json(vhost);
+      out_.add("vhosts") = to_json(vhost);
       add_permissions(vhost.name, users);
       add_content(vhost);
     }
@@ -192,7 +174,7 @@ class Export {
       if (!parameter.component.empty() && parameter.vhost == vhost.name) add_parameter(parameter);
     }
     out_.set("description", vhost.description);
-    out_.set("metadata", vhost_json(vhost)["metadata"]);
+    out_.set("metadata", to_json(vhost)["metadata"]);
     return std::move(out_).text();
   }
 
@@ -236,7 +218,10 @@ class Export {
     add_policies(vhost.name);
     add_retry_rules(vhost.name);
     const std::vector<ExchangeInfo> exchanges = broker_.exchanges->list({vhost.name});
-    for (const ExchangeInfo& exchange : exchanges) add_exchange(exchange);
+    for (const ExchangeInfo& exchange : exchanges) {
+      if (!is_system_exchange(exchange.name))
+        add_entry("exchanges", vhost.name, exchange.name).update(to_json(exchange));
+    }
     const std::vector<ExportedQueue> queues = exported_queues(vhost.name);
     for (const ExportedQueue& queue : queues) add_queue(vhost, queue);
     std::vector<BindingInfo> bindings = broker_.exchanges->bindings({vhost.name});
@@ -256,11 +241,11 @@ class Export {
 
   void add_policies(const std::string& vhost) {
     for (const PolicyInfo& policy : broker_.policies->list({vhost}, false))
-      add_entry("policies", vhost, policy.name).update(policy_value_json(policy));
+      add_entry("policies", vhost, policy.name).update(to_json(policy));
     for (const PolicyInfo& policy : broker_.policies->list({vhost}, true)) {
       // Other brokers read the parameter. The section is for programs that expect it there.
-      add_parameter("operator_policy", vhost, policy.name, policy_value_json(policy));
-      add_entry("operator_policies", vhost, policy.name).update(policy_value_json(policy));
+      add_parameter("operator_policy", vhost, policy.name, to_json(policy));
+      add_entry("operator_policies", vhost, policy.name).update(to_json(policy));
     }
   }
 
@@ -270,26 +255,8 @@ class Export {
         reader.each(vhost.retry_rules, [&](const auto& named) { out.push_back(named.second); });
       });
     };
-    for (const SharedRetryRule& rule : gather<SharedRetryRule>(core_, read)) {
-      json& entry = add_entry("retry_rules", vhost_name, rule->info.name);
-      entry["pattern"] = rule->info.pattern;
-      entry["priority"] = rule->info.priority;
-      if (rule->info.apply_to != "queues") entry["apply-to"] = rule->info.apply_to;
-      if (!rule->info.except.empty()) entry["except"] = rule->info.except;
-      if (rule->info.protects) entry["protects"] = true;
-      entry.update(to_json(rule->info.settings));
-      entry.update(to_json(rule->info.flow));
-    }
-  }
-
-  void add_exchange(const ExchangeInfo& exchange) {
-    if (is_system_exchange(exchange.name)) return;
-    json& entry = add_entry("exchanges", exchange.vhost, exchange.name);
-    entry["type"] = exchange.type;
-    entry["durable"] = exchange.durable;
-    entry["auto_delete"] = exchange.auto_delete;
-    entry["internal"] = exchange.internal;
-    entry["arguments"] = to_json(exchange.arguments);
+    for (const SharedRetryRule& rule : gather<SharedRetryRule>(core_, read))
+      add_entry("retry_rules", vhost_name, rule->info.name).update(to_json(rule->info));
   }
 
   std::vector<ExportedQueue> exported_queues(const std::string& vhost_name) const {
@@ -332,13 +299,8 @@ class Export {
       const auto order = ends(a) <=> ends(b);
       return std::is_eq(order) ? a.second < b.second : std::is_lt(order);
     });
-    for (auto& [binding, arguments] : rows) {
-      json& entry = out_.add("bindings");
-      entry["source"] = binding->source;
-      entry["destination"] = binding->destination;
-      entry["destination_type"] = binding->destination_is_queue ? "queue" : "exchange";
-      entry["routing_key"] = binding->routing_key;
-      entry["arguments"] = std::move(arguments);
+    for (const auto& [binding, arguments] : rows) {
+      json& entry = out_.add("bindings") = to_json(*binding);
       if (with_vhost_) entry["vhost"] = binding->vhost;
     }
   }

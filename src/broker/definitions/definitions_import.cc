@@ -34,16 +34,6 @@ namespace {
 constexpr const char* kLeftOut = " left out";
 constexpr const char* kKeepsItsSettings = " already exists and keeps its current settings";
 
-VhostInfo with_definition(VhostInfo info, const VhostDefinition& about) {
-  info.description = about.description.value_or(info.description);
-  info.tags = about.tags.value_or(info.tags);
-  info.default_queue_type = about.default_queue_type.value_or(info.default_queue_type);
-  info.protected_from_deletion =
-      about.protected_from_deletion.value_or(info.protected_from_deletion);
-  info.tracing = about.tracing.value_or(info.tracing);
-  return info;
-}
-
 /// JSON has no timestamps, so an export has the text of a StreamPoint in their place.
 void read_start_time(FieldTable& arguments) {
   const FieldValue* start = arguments.find("x-stream-offset");
@@ -170,7 +160,7 @@ class Import : public std::enable_shared_from_this<Import> {
   void plan_access() {
     constexpr int64_t kCost = Slice::kStepsOfQueue;
     add_stage(all_->vhosts, kCost, [this](const auto& vhost) {
-      management_.vhosts->put(with_definition(current_vhost(vhost.vhost), vhost.value),
+      management_.vhosts->put(vhost.value.applied_to(current_vhost(vhost.vhost)),
                               step<bool>(vhost.label));
     });
     add_wait();
@@ -323,7 +313,7 @@ class Import : public std::enable_shared_from_this<Import> {
   /// As in RabbitMQ, an import into one vhost does not change the vhost itself.
   void compare_vhost(const Defined<VhostDefinition>& source) {
     const VhostInfo current = current_vhost(source.vhost);
-    const VhostInfo wanted = with_definition(current, source.value);
+    const VhostInfo wanted = source.value.applied_to(current);
     const auto note_if = [&](bool differs, const char* what) {
       if (differs) note(what + source.label + " left out: the vhost keeps its current value");
     };

@@ -7,7 +7,6 @@
 
 #include "broker/auth/passwords.h"
 #include "broker/definitions/definitions.h"
-#include "broker/definitions/definitions_entry.h"
 #include "broker/policy/policies.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/table_view.h"
@@ -16,7 +15,6 @@
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/links/definition.h"
-#include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -66,9 +64,8 @@ json object_of_pairs(const json& pairs) {
   return object;
 }
 
-VhostDefinition vhost_fields(EntryReader& in) {
-  VhostDefinition out{in.text("description"), in.text("default_queue_type"), in.words("tags"),
-                      in.flag("protected_from_deletion")};
+VhostDefinition vhost_fields(JsonReader& in) {
+  VhostDefinition out{read_vhost(in)};
   if (out.default_queue_type) out.default_queue_type = plain_queue_type(*out.default_queue_type);
   return out;
 }
@@ -76,7 +73,7 @@ VhostDefinition vhost_fields(EntryReader& in) {
 /// An export of this broker also has a rabbit_version. A file that was written by hand may have no
 /// version at all, but only RabbitMQ 3 mirrors queues.
 FileOrigin origin_of(const json& file) {
-  EntryReader in(file);
+  JsonReader in(file, JsonReader::lenient);
   if (in.text("product_name") == "TarryMQ") return FileOrigin::tarrymq;
   if (in.find("lavinmq_version")) return FileOrigin::lavinmq;
   for (const char* key : {"rabbit_version", "rabbitmq_version"}) {
@@ -98,7 +95,7 @@ FileOrigin origin_of(const json& file) {
 /// Only the release candidate that brought retries has a default limit. Earlier versions ignore the
 /// arguments of retries, and requeue for ever.
 bool lavinmq_lacks_limit(const json& file) {
-  return !EntryReader(file).text("lavinmq_version").value_or("").starts_with("2.11.0-rc");
+  return !JsonReader(file).text("lavinmq_version").starts_with("2.11.0-rc");
 }
 
 class DefinitionsParser {
@@ -133,7 +130,7 @@ class DefinitionsParser {
  private:
   struct Section {
     const char* name;
-    void (DefinitionsParser::*read)(EntryReader&);
+    void (DefinitionsParser::*read)(JsonReader&);
     bool entries_have_vhost, in_export_of_vhost;
   };
   static const std::array<Section, 13> kSections;
@@ -164,19 +161,19 @@ class DefinitionsParser {
       if (!entry.is_object()) return std::string("expected a list of objects");
       const std::string place = "entry " + std::to_string(++number);
       label_ = prefix_ + place + " of '" + section.name + "'";
-      EntryReader in(entry);
+      JsonReader in(entry, JsonReader::lenient);
       vhost_ = only_vhost_;
       if (vhost_.empty() && section.entries_have_vhost) {
-        vhost_ = in.text("vhost").value_or("");
+        vhost_ = in.text("vhost");
         if (vhost_.empty()) {
-          const auto name = in.text("name");
+          const auto name = in.optional_text("name");
           return (name ? "'" + *name + "'" : place) +
                  " has no vhost: expected its name as a string";
         }
       }
       (this->*section.read)(in);
-      if (in.error()) leave_out(*in.error());
-      for (const std::string& sentence : in.suspect_fields()) note(sentence);
+      if (in.reason()) leave_out(*in.reason());
+      for (const std::string& sentence : in.notes()) note(sentence);
     }
     return {};
   }
@@ -187,7 +184,7 @@ class DefinitionsParser {
 
   /// Reads the entry's name and puts it into the label. An entry without one keeps its position as
   /// its label.
-  std::string read_name(EntryReader& in, const std::string& kind) {
+  std::string read_name(JsonReader& in, const std::string& kind) {
     std::string name = in.name("name");
     if (!name.empty())
       label_ = prefix_ + (vhost_.empty() ? kind + " '" + name + "'" : named(kind, name, vhost_));
@@ -195,8 +192,8 @@ class DefinitionsParser {
   }
 
   template <class T>
-  void add(const EntryReader& in, std::vector<Defined<T>>& list, T value) {
-    if (!in.error()) list.push_back({label_, vhost_, std::move(value)});
+  void add(const JsonReader& in, std::vector<Defined<T>>& list, T value) {
+    if (!in.reason()) list.push_back({label_, vhost_, std::move(value)});
   }
 
   void limits(const json* values, const std::string& owner, DefinedLimits& list) {
@@ -214,25 +211,25 @@ class DefinitionsParser {
 
   void source_vhost(const json& file) {
     label_ = prefix_ + "vhost '" + only_vhost_ + "'";
-    EntryReader in(file);
-    EntryReader metadata(in.object("metadata"));
+    JsonReader in(file, JsonReader::lenient);
+    JsonReader metadata(in.object("metadata"), JsonReader::lenient);
     out_.source_vhost = {label_, only_vhost_, vhost_fields(metadata)};
-    in.adopt_error("metadata", metadata);
-    if (in.error()) note(*in.error());
+    in.adopt_failure("metadata", metadata);
+    if (in.reason()) note(*in.reason());
     limits(in.find("limits"), only_vhost_, out_.vhost_limits);
   }
 
-  void vhost(EntryReader& in) {
+  void vhost(JsonReader& in) {
     vhost_ = read_name(in, "vhost");
     const VhostDefinition outer = vhost_fields(in);
-    EntryReader metadata(in.object("metadata"));
+    JsonReader metadata(in.object("metadata"), JsonReader::lenient);
     VhostDefinition about = vhost_fields(metadata);
-    in.adopt_error("metadata", metadata);
-    about.tracing = in.flag("tracing");
+    in.adopt_failure("metadata", metadata);
+    about.tracing = outer.tracing;
     about.origin = origin_;
     const json* its_limits = in.find("limits");
-    if (in.error()) return;
-    for (const std::string& sentence : metadata.suspect_fields()) note(sentence);
+    if (in.reason()) return;
+    for (const std::string& sentence : metadata.notes()) note(sentence);
     // As in RabbitMQ, the metadata goes before the fields beside it.
     const auto merge = [this](const std::string& key, auto& value, const auto& beside) {
       if (!value)
@@ -255,82 +252,69 @@ class DefinitionsParser {
     add(in, out_.vhosts, std::move(about));
   }
 
-  void user(EntryReader& in) {
+  void user(JsonReader& in) {
     UserDefinition user;
     UserInfo& info = user.info;
     info.name = read_name(in, "user");
-    info.password_hash = in.text("password_hash").value_or("");
+    info.hashing_algorithm.clear();
+    user.password = read_user(in, info);
     // The base64 program wraps its output.
     std::erase_if(info.password_hash, [](unsigned char c) { return std::isspace(c) != 0; });
-    info.hashing_algorithm =
-        algorithm_of_hash(in.text("hashing_algorithm").value_or(""), info.password_hash);
-    info.tags = in.words("tags").value_or(std::vector<std::string>());
-    std::string password = in.text("password").value_or("");
+    info.hashing_algorithm = algorithm_of_hash(info.hashing_algorithm, info.password_hash);
     const json* its_limits = in.find("limits");
-    if (in.error()) return;
+    if (in.reason()) return;
     if (info.password_hash.empty()) {
-      if (!password.empty()) user.password = std::move(password);
       // A new hash uses SHA-512 or the default.
       if (info.hashing_algorithm != "rabbit_password_hashing_sha512")
         info.hashing_algorithm = UserInfo().hashing_algorithm;
-    } else if (!password.empty()) {
+    } else if (std::exchange(user.password, std::nullopt)) {
       note("'password' left out: the user also has a 'password_hash', which is used");
     }
     limits(its_limits, info.name, out_.user_limits);
     add(in, out_.users, std::move(user));
   }
 
-  std::string read_user_of(EntryReader& in, const std::string& kind) {
+  std::string read_user_of(JsonReader& in, const std::string& kind) {
     std::string user = in.name("user");
     if (!user.empty()) label_ = prefix_ + named(kind + " of user", user, vhost_);
     return user;
   }
 
-  std::string right(EntryReader& in, const char* key) {
-    auto pattern = in.text(key);
-    if (!pattern && !in.error())
-      note("'" + std::string(key) + "' is missing, so that right is not granted");
-    return pattern.value_or("");
+  void permission(JsonReader& in) {
+    add(in, out_.permissions, read_permission(in, read_user_of(in, "permissions"), vhost_));
   }
 
-  void permission(EntryReader& in) {
-    PermissionInfo info{read_user_of(in, "permissions"), vhost_, right(in, "configure"),
-                        right(in, "write"), right(in, "read")};
-    add(in, out_.permissions, std::move(info));
+  void topic_permission(JsonReader& in) {
+    add(in, out_.topic_permissions,
+        read_topic_permission(in, read_user_of(in, "topic permissions"), vhost_));
   }
 
-  void topic_permission(EntryReader& in) {
-    TopicPermissionInfo info{read_user_of(in, "topic permissions"), vhost_,
-                             in.required_text("exchange"), right(in, "write"), right(in, "read")};
-    add(in, out_.topic_permissions, std::move(info));
-  }
-
-  void global_parameter(EntryReader& in) {
+  void global_parameter(JsonReader& in) {
     ParameterInfo info{"", "", read_name(in, "parameter"), ""};
     const json* value = in.find("value");
-    if (!in.has("value")) in.fail("'value' is missing");  // Null is a value here.
+    if (!in.body().contains("value")) in.fail("'value' is missing");  // Null is a value here.
     info.value_json = value ? value->dump() : "null";
     add(in, out_.global_parameters, std::move(info));
   }
 
   /// RabbitMQ keeps vhost limits and operator policies as parameters, beside the links.
-  void parameter(EntryReader& in) {
+  void parameter(JsonReader& in) {
     const std::string component = in.name("component");
     if (component == "operator_policy") {
       const std::string name = read_name(in, "operator policy");
-      EntryReader value(in.object("value"));
-      PolicyInfo info = policy_fields(value, name, "queues");
-      in.adopt_error("value", value);
-      for (const std::string& sentence : value.suspect_fields()) note(sentence);
-      if (!in.error()) add_operator_policy(std::move(info), true);
+      JsonReader value(in.object("value"), JsonReader::lenient);
+      PolicyInfo info = policy_fields(value, name, true);
+      in.adopt_failure("value", value);
+      for (const std::string& sentence : value.notes()) note(sentence);
+      if (!in.reason()) add_operator_policy(std::move(info), true);
       return;
     }
-    const std::string name = in.text("name").value_or("");
+    const std::string name = in.text("name");
     const json* value = in.require("value");
-    const LinkRecord link{.owner = in.text("tarry_owner").value_or(""), .imported = true};
+    const LinkRecord link{.owner = in.text("tarry_owner"), .imported = true};
     if (component.empty()) return;
     label_ = prefix_ + named("parameter '" + name + "' of component", component, vhost_);
-    if (in.error()) return;
+    if (in.reason()) return;
     if (component == "vhost-limits")
       limits(value, vhost_, out_.vhost_limits);
     else if (defines_link(component))
@@ -342,20 +326,15 @@ class DefinitionsParser {
       leave_out("this broker has no such component");
   }
 
-  void alerts(EntryReader& in, ParameterInfo info) {
+  void alerts(JsonReader& in, ParameterInfo info) {
     if (const auto read = AlertSettings::from_json_text(info.value_json); !read)
       in.fail(read.error());
     if (info.name.empty()) in.fail("'name' must be that of a queue or an exchange");
     add(in, out_.global_parameters, std::move(info));
   }
 
-  PolicyInfo policy_fields(EntryReader& in, const std::string& name, const char* default_apply_to) {
-    PolicyInfo info{vhost_,
-                    name,
-                    in.required_text("pattern"),
-                    in.text("apply-to").value_or(default_apply_to),
-                    in.integer("priority").value_or(0),
-                    in.settings("definition", "")};
+  PolicyInfo policy_fields(JsonReader& in, const std::string& name, bool is_operator) {
+    PolicyInfo info = read_policy(in, vhost_, name, is_operator);
     // RabbitMQ takes any negative number for no limit, and this broker takes -1.
     FieldValue* limit = info.definition.find("delivery-limit");
     if (limit && limit->integer().value_or(0) < 0) *limit = FieldValue::int32(-1);
@@ -363,14 +342,14 @@ class DefinitionsParser {
     return info;
   }
 
-  void policy(EntryReader& in) {
-    PolicyInfo info = policy_fields(in, read_name(in, "policy"), "all");
-    if (!in.error()) add_policy(std::move(info), false);
+  void policy(JsonReader& in) {
+    PolicyInfo info = policy_fields(in, read_name(in, "policy"), false);
+    if (!in.reason()) add_policy(std::move(info), false);
   }
 
-  void operator_policy(EntryReader& in) {
-    PolicyInfo info = policy_fields(in, read_name(in, "operator policy"), "queues");
-    if (!in.error()) add_operator_policy(std::move(info), false);
+  void operator_policy(JsonReader& in) {
+    PolicyInfo info = policy_fields(in, read_name(in, "operator policy"), true);
+    if (!in.reason()) add_operator_policy(std::move(info), false);
   }
 
   /// An export of this broker has each operator policy in two sections. The parameter counts,
@@ -391,60 +370,29 @@ class DefinitionsParser {
     out_.file_policies.push_back({label_, std::move(info), for_operators, origin_});
   }
 
-  void retry_rule(EntryReader& in) {
-    RetryRuleInfo rule{vhost_,
-                       read_name(in, "retry rule"),
-                       in.required_text("pattern"),
-                       in.integer("priority").value_or(0),
-                       {}};
-    json settings = json::object();
-    for (const SettingKeys keys : {kRetryRows, kFlowRows}) {
-      for (const SettingKey& key : keys) {
-        if (const json* value = in.find(key.name)) settings[key.name] = *value;
-      }
-    }
-    if (auto read = read_rule_settings(settings, rule); !read) in.fail(read.error());
-    rule.apply_to = in.text("apply-to").value_or(rule.apply_to);
-    rule.except = in.words("except").value_or(rule.except);
-    rule.protects = in.flag("protects").value_or(false);
-    add(in, out_.retry_rules, std::move(rule));
+  void retry_rule(JsonReader& in) {
+    add(in, out_.retry_rules, read_retry_rule(in, vhost_, read_name(in, "retry rule")));
   }
 
-  void exchange(EntryReader& in) {
+  void exchange(JsonReader& in) {
     // Some files list the default exchange, or the exchanges of RabbitMQ's log and trace.
-    const auto name = in.text("name");
+    const auto name = in.optional_text("name");
     if (name && (name->empty() || *name == "amq.default" || name->starts_with("amq.rabbitmq.")))
       return;
-    ExchangeDeclare declare;
-    declare.name = read_name(in, "exchange");
-    declare.type = in.name("type");
-    declare.durable = in.flag("durable").value_or(true);
-    declare.auto_delete = in.flag("auto_delete").value_or(false);
-    declare.internal = in.flag("internal").value_or(false);
-    declare.arguments = in.settings("arguments", "x-");
-    // LavinMQ writes an exchange that delays with a type name or a flag of its own.
-    if (declare.type == "x-delayed-exchange") declare.type = "x-delayed-message";
-    if (in.flag("delayed").value_or(false) && declare.type != "x-delayed-message" &&
-        !declare.arguments.find("x-delayed-exchange")) {
-      declare.arguments.set("x-delayed-exchange", FieldValue::boolean(true));
-    }
-    add(in, out_.exchanges, std::move(declare));
+    add(in, out_.exchanges, read_exchange(in, read_name(in, "exchange"), true));
   }
 
-  void queue(EntryReader& in) {
+  void queue(JsonReader& in) {
     QueueDefinition queue;
     queue.origin = origin_;
     queue.retries_without_limit = retries_without_limit_;
-    queue.declare.name = read_name(in, "queue");
-    queue.declare.durable = in.flag("durable").value_or(true);
-    queue.declare.auto_delete = in.flag("auto_delete").value_or(false);
-    queue.declare.arguments = in.settings("arguments", "x-");
+    queue.declare = read_queue(in, read_name(in, "queue"), true);
     // Some versions of RabbitMQ export this word for a queue that was declared without a type.
     const FieldValue* type = queue.declare.arguments.find("x-queue-type");
     if (type && *type == FieldValue::text("undefined"))
       queue.declare.arguments.erase("x-queue-type");
-    queue.type = plain_queue_type(in.text("type").value_or(""));
-    if (in.flag("exclusive").value_or(false))
+    queue.type = plain_queue_type(in.text("type"));
+    if (in.flag("exclusive", false))
       note("'exclusive' is ignored: an imported queue belongs to no connection");
     if (const json* values = in.find("retry_override"))
       queue.retry_override = read_retry_override(*values);
@@ -486,15 +434,14 @@ class DefinitionsParser {
     return std::nullopt;
   }
 
-  void binding(EntryReader& in) {
+  void binding(JsonReader& in) {
     BindingSpec spec;
     spec.source = in.required_text("source");
     spec.destination = in.required_text("destination");
-    if (!in.error())
+    if (!in.reason())
       label_ = prefix_ + named("binding from '" + spec.source + "' to", spec.destination, vhost_);
-    spec.routing_key = in.text("routing_key").value_or("");
-    spec.arguments = in.table("arguments");
-    const std::string type = in_lower_case(in.text("destination_type").value_or("queue"));
+    read_binding(in, spec);
+    const std::string type = in_lower_case(in.text("destination_type", "queue"));
     spec.destination_is_queue = type == "queue" || type == "q";
     if (!spec.destination_is_queue && type != "exchange" && type != "e")
       in.fail("'destination_type' must be queue or exchange, got '" + type + "'");
@@ -504,10 +451,10 @@ class DefinitionsParser {
     if (!implicit) add(in, out_.bindings, std::move(spec));
   }
 
-  void schedule(EntryReader& in) {
+  void schedule(JsonReader& in) {
     const std::string name = read_name(in, "schedule");
     ScheduleRequest request = read_schedule(in);
-    request.owner = in.text("tarry_owner").value_or("");
+    request.owner = in.text("tarry_owner");
     request.imported = true;
     request.spec.vhost = vhost_;
     request.spec.name = name;

@@ -175,30 +175,6 @@ json to_json(const GroupException& exception) {
           {"paused", exception.paused}};
 }
 
-json to_json(const UserInfo& user) {
-  return {{"name", user.name},
-          {"password_hash", user.password_hash},
-          {"hashing_algorithm", user.hashing_algorithm},
-          {"tags", user.tags},
-          {"limits", user.limits}};
-}
-
-json to_json(const PermissionInfo& permission) {
-  return {{"user", permission.user},
-          {"vhost", permission.vhost},
-          {"configure", permission.configure},
-          {"write", permission.write},
-          {"read", permission.read}};
-}
-
-json to_json(const TopicPermissionInfo& permission) {
-  return {{"user", permission.user},
-          {"vhost", permission.vhost},
-          {"exchange", permission.exchange},
-          {"write", permission.write},
-          {"read", permission.read}};
-}
-
 std::optional<std::string> text_from_json(const json& value) {
   if (value.is_string()) return value.get<std::string>();
   if (value.is_number_integer()) return value.dump();

@@ -1,11 +1,11 @@
 // The JSON of the messages that users hand in, at once or as a schedule.
 #include <nlohmann/json.hpp>
 
-#include "broker/definitions/definitions_entry.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/broker/cron.h"
+#include "tarrymq/broker/json_reader.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/runtime/duration.h"
@@ -17,7 +17,7 @@ namespace {
 
 using nlohmann::json;
 
-std::optional<std::string> text_property(EntryReader& in, const char* key) {
+std::optional<std::string> text_property(JsonReader& in, const char* key) {
   const json* value = in.find(key);
   if (!value) return std::nullopt;
   // Many a script means well by a number here.
@@ -30,7 +30,7 @@ std::optional<std::string> text_property(EntryReader& in, const char* key) {
 }
 
 template <class Number>
-std::optional<Number> number_property(EntryReader& in, const char* key) {
+std::optional<Number> number_property(JsonReader& in, const char* key) {
   constexpr uint64_t kMax = std::numeric_limits<Number>::max();
   const json* value = in.find(key);
   if (!value) return std::nullopt;
@@ -41,7 +41,7 @@ std::optional<Number> number_property(EntryReader& in, const char* key) {
   return static_cast<Number>(number);
 }
 
-void read_schedule_content(EntryReader& in, ScheduleSpec& spec) {
+void read_schedule_content(JsonReader& in, ScheduleSpec& spec) {
   constexpr size_t kBytesMax = 64 << 10;
   const json& properties = in.object("properties");
   if (const auto read = read_properties(properties); !read) in.fail(read.error());
@@ -56,16 +56,16 @@ void read_schedule_content(EntryReader& in, ScheduleSpec& spec) {
     if (std::ranges::count(kKnown, item.key()) == 0)
       in.fail("there is no property '" + item.key() +
               "'; names are spelt like 'content_type', and your own go into 'headers'");
-    if (!in.error() && item.key() != "message_id") sent[item.key()] = item.value();
+    if (!in.reason() && item.key() != "message_id") sent[item.key()] = item.value();
   }
   spec.properties_json = sent.dump();
-  spec.payload = in.text("payload").value_or("");
-  const std::string encoding = in.text("payload_encoding").value_or("string");
+  spec.payload = in.text("payload");
+  const std::string encoding = in.text("payload_encoding", "string");
   if (auto decoded = decode_payload(spec.payload, encoding); !decoded) in.fail(decoded.error());
   spec.shown_in_base64 = encoding == "base64";
   if (std::max(spec.payload.size(), spec.properties_json.size()) > kBytesMax)
     in.fail("'payload' and 'properties' must each have at most 64 KiB");
-  if (in.has("payload_bytes") && !in.has("payload"))
+  if (in.body().contains("payload_bytes") && !in.body().contains("payload"))
     in.fail("'payload' is missing, because only the owner and administrators are shown it");
 }
 
@@ -83,7 +83,7 @@ Result<void, std::string> decode_payload(std::string& payload, const std::string
 Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
   if (!properties.is_object() && properties != json::array())
     return {kAsError, "'properties' must be an object"};
-  EntryReader in(properties);
+  JsonReader in(properties, JsonReader::lenient);
   PropertiesBuilder builder;
   builder.content_type = text_property(in, "content_type");
   builder.content_encoding = text_property(in, "content_encoding");
@@ -99,15 +99,15 @@ Result<PropertiesBuilder, std::string> read_properties(const json& properties) {
   builder.priority = number_property<uint8_t>(in, "priority");
   builder.timestamp = number_property<uint64_t>(in, "timestamp");
   if (in.find("headers")) builder.headers = in.table("headers");
-  if (in.error()) return {kAsError, "properties: " + *in.error()};
+  if (in.reason()) return {kAsError, "properties: " + *in.reason()};
   return builder;
 }
 
-ScheduleRequest read_schedule(EntryReader& in) {
+ScheduleRequest read_schedule(JsonReader& in) {
   constexpr DurationRule kLateRule{.bare_unit_ms = 1, .min_ms = 1000, .max_ms = kAgeMsMax};
   ScheduleSpec spec;
   spec.cron = in.required_text("cron");
-  if (const auto cron = Cron::parse(spec.cron, in.text("time_zone").value_or("")))
+  if (const auto cron = Cron::parse(spec.cron, in.text("time_zone")))
     spec.time_zone = cron->zone_name();
   else
     in.fail(cron.error());
@@ -115,25 +115,18 @@ ScheduleRequest read_schedule(EntryReader& in) {
     spec.late_max_ms = parse_duration_ms(text_from_json(*late).value_or(late->dump()), kLateRule);
     if (!spec.late_max_ms) in.fail("'late_max' must be " + duration_form(kLateRule));
   }
-  spec.exchange = without_line_ends(in.text("exchange").value_or(""));
+  spec.exchange = without_line_ends(in.text("exchange"));
   if (spec.exchange == "amq.default") spec.exchange.clear();
-  spec.routing_key = in.text("routing_key").value_or("");
+  spec.routing_key = in.text("routing_key");
   if (spec.exchange.empty() && spec.routing_key.empty())
     in.fail("'routing_key' must name a queue if there is no 'exchange'");
   if (spec.exchange == kRetryExchange) in.fail("a schedule cannot publish to exchange 'amq.retry'");
   if (std::max(spec.exchange.size(), spec.routing_key.size()) > kNameBytesMax)
     in.fail("'exchange' and 'routing_key' must each have at most 255 bytes");
-  spec.id_header = in.text("id_header").value_or("");
+  spec.id_header = in.text("id_header");
   if (spec.id_header.size() > kNameBytesMax) in.fail("'id_header' must have at most 255 bytes");
   read_schedule_content(in, spec);
-  return {.spec = std::move(spec), .owner = "", .paused = in.flag("paused")};
-}
-
-Result<ScheduleRequest, std::string> schedule_from_json(const json& object) {
-  EntryReader in(object);
-  ScheduleRequest request = read_schedule(in);
-  if (in.error()) return {kAsError, *in.error()};
-  return request;
+  return {.spec = std::move(spec), .owner = "", .paused = in.optional_flag("paused")};
 }
 
 json to_json(const ScheduleSpec& spec, bool with_content) {

@@ -25,6 +25,7 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/session/publish_checks.h"

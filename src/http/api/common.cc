@@ -187,14 +187,17 @@ Result<Json, Response> body_object(const Request& request) {
   return value(std::move(body));
 }
 
-BodyReader::BodyReader(const Request& request)
-    : parsed_(body_object(request)), body_(parsed_ ? *parsed_ : kNoFields) {
+BodyReader::BodyReader(Parsed parsed, Manner manner)
+    : JsonReader(*parsed ? **parsed : kNoFields, manner), parsed_(std::move(parsed)) {}
+
+BodyReader::BodyReader(const Request& request, Manner manner)
+    : BodyReader(std::make_unique<const Result<Json, Response>>(body_object(request)), manner) {
   if (request.route != nullptr && request.route->is_strict) refuse_unknown(request.route->body);
 }
 
 void BodyReader::refuse_unknown(std::span<const Field> fields, const char* what) {
   const std::vector<Field> known = single_fields(fields);
-  for (const auto& item : body_.items()) {
+  for (const auto& item : body().items()) {
     if (std::ranges::count(known, item.key(), &Field::name) > 0) continue;
     std::string names;
     for (const Field& field : known) add_listed(names, field.name);
@@ -203,82 +206,8 @@ void BodyReader::refuse_unknown(std::span<const Field> fields, const char* what)
 }
 
 std::optional<Response> BodyReader::refusal() const {
-  if (!parsed_) return parsed_.error();
-  return reason_ ? std::optional(Response::bad_request(*reason_)) : std::nullopt;
-}
-
-const Json* BodyReader::find(const char* key) const {
-  const auto found = body_.find(key);
-  return found == body_.end() || found->is_null() ? nullptr : &*found;
-}
-
-std::optional<std::string> BodyReader::optional_text(const char* key) {
-  const Json* value = find(key);
-  if (value == nullptr) return std::nullopt;
-  if (value->is_string()) return value->get<std::string>();
-  fail("'" + std::string(key) + "' must be a string");
-  return std::nullopt;
-}
-
-std::string BodyReader::text(const char* key, std::string fallback) {
-  auto value = optional_text(key);
-  return value ? std::move(*value) : std::move(fallback);
-}
-
-std::string BodyReader::required_text(const char* key) {
-  if (find(key) == nullptr) fail("'" + std::string(key) + "' is missing");
-  return text(key);
-}
-
-bool BodyReader::flag(const char* key, bool fallback) {
-  const Json* value = find(key);
-  if (value == nullptr) return fallback;
-  if (const auto on = flag_from_json(*value)) return *on;
-  fail("'" + std::string(key) + "' must be true or false");
-  return fallback;
-}
-
-int64_t BodyReader::integer(const char* key, int64_t fallback, int64_t min, int64_t max) {
-  const Json* value = find(key);
-  if (value == nullptr) return fallback;
-  const auto number = integer_from_json(*value);
-  if (number && *number >= min && *number <= max) return *number;
-  fail("'" + std::string(key) + "' must be an integer from " + std::to_string(min) + " to " +
-       std::to_string(max));
-  return fallback;
-}
-
-FieldTable BodyReader::table(const char* key) {
-  const Json* value = find(key);
-  if (value == nullptr) return {};
-  if (value->is_array() && value->empty()) return {};  // PHP clients write an empty object so
-  if (!value->is_object()) {
-    fail("'" + std::string(key) + "' must be an object");
-    return {};
-  }
-  auto table = table_from_json(*value);
-  if (!table) {
-    fail("'" + std::string(key) + "': " + table.error());
-    return {};
-  }
-  if (table->encode().size() > kArgumentBytesMax) {
-    fail("'" + std::string(key) + "' must have at most " + std::to_string(kArgumentBytesMax) +
-         " bytes when encoded as an AMQP table");
-    return {};
-  }
-  return std::move(*table);
-}
-
-std::vector<std::string> BodyReader::words(const char* key) {
-  const auto found = body_.find(key);
-  if (found == body_.end()) {
-    fail("'" + std::string(key) + "' is missing");
-  } else if (auto all = words_from_json(*found)) {
-    return std::move(*all);
-  } else if (!found->is_null()) {
-    fail("'" + std::string(key) + "' must be a list of strings or a comma-separated string");
-  }
-  return {};
+  if (parsed_ && !*parsed_) return parsed_->error();
+  return reason() ? std::optional(Response::bad_request(*reason())) : std::nullopt;
 }
 
 }  // namespace tarry::http

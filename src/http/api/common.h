@@ -10,13 +10,11 @@
 #include "http/api/stats.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/amqp/peer_error.h"
+#include "tarrymq/broker/json_reader.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/runtime/retry_names.h"
 
 namespace tarry::http {
-
-/// What a client of AMQP can declare: a frame as it comes.
-inline constexpr size_t kArgumentBytesMax = 128 << 10;
 
 /// The version of RabbitMQ whose shapes we answer with; tools choose what to ask for by it.
 inline constexpr const char* kCompatibleVersion = "4.0.0";
@@ -108,41 +106,22 @@ bool query_number(const Request& request, const char* key, uint64_t min, uint64_
 
 /// The body as an object, {} if empty. Nesting at most 64 deep. The error is the 400.
 Result<Json, Response> body_object(const Request& request);
-/// Reads fields of a body and remembers the first thing that is wrong. A missing field (or null)
-/// gives the default.
-class BodyReader {
+/// Reads the body of a request, or an object in it.
+class BodyReader : public JsonReader {
  public:
-  explicit BodyReader(const Json& body) : body_(body) {}
+  explicit BodyReader(const Json& body) : JsonReader(body) {}
   /// Parses the body. If that fails, the reader has no fields, and refusal() says why. It also
   /// refuses the unknown keys of a strict route.
-  explicit BodyReader(const Request& request);
-  BodyReader(const BodyReader&) = delete;
-  const Json& body() const { return body_; }
-  bool has(const char* key) const { return find(key) != nullptr; }
-  std::string text(const char* key, std::string fallback = "");
-  std::optional<std::string> optional_text(const char* key);
-  std::string required_text(const char* key);
-  /// true, false, or "true", "false" as older tools send.
-  bool flag(const char* key, bool fallback);
-  /// A number, or text of digits as older tools send.
-  int64_t integer(const char* key, int64_t fallback, int64_t min, int64_t max);
-  FieldTable table(const char* key);
-  /// A list of strings, or text with commas between them (tags).
-  std::vector<std::string> words(const char* key);
+  explicit BodyReader(const Request& request, Manner manner = strict);
   /// Fails if the object, which the reason calls `what`, has another key.
   void refuse_unknown(std::span<const Field> fields, const char* what = "the body");
-  void fail(std::string reason) {
-    if (!reason_) reason_ = std::move(reason);
-  }
-  const std::optional<std::string>& reason() const { return reason_; }
   /// Returns the answer to a body that could not be parsed or has a wrong field.
   std::optional<Response> refusal() const;
 
  private:
-  const Json* find(const char* key) const;
-  Result<Json, Response> parsed_{kAsValue, Json()};
-  const Json& body_;
-  std::optional<std::string> reason_;
+  using Parsed = std::unique_ptr<const Result<Json, Response>>;
+  BodyReader(Parsed parsed, Manner manner);
+  Parsed parsed_;
 };
 
 /// 2026-11-30T12:00:00.000 (UTC) of ms since 1970.

@@ -40,7 +40,8 @@ class Fields {
 /// Builds an object field by field, the unwanted ones left out without being computed.
 class ObjectWriter {
  public:
-  explicit ObjectWriter(const Fields& fields) : fields_(fields) {}
+  explicit ObjectWriter(const Fields& fields, Json start = Json::object())
+      : fields_(fields), object_(std::move(start)) {}
   template <class Make>
   void lazy(std::string_view name, Make make) {
     if (fields_.wants(name)) object_[std::string(name)] = make();
@@ -57,7 +58,7 @@ class ObjectWriter {
 
  private:
   const Fields& fields_;
-  Json object_ = Json::object();
+  Json object_;
 };
 
 /// The `name` parameter of a list: a part of a name or a regular expression, ignoring case. One

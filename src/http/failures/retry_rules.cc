@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
@@ -28,7 +29,7 @@ Json notes_json(const std::vector<QueueNote>& notes, const char* text_key) {
 }
 
 Json rule_json(const RetryRuleState& state) {
-  Json out = rule_fields(state.rule);
+  Json out = to_json(state.rule);
   out["vhost"] = state.rule.vhost;
   out["name"] = state.rule.name;
   out["queues"] = state.queues;
@@ -86,20 +87,16 @@ Response get_rule(Context& context, const Request& request) {
   return state ? Response::json(rule_json(*state)) : Response::not_found();
 }
 
-void read_settings_of_rule(BodyReader& reader, RetryRuleInfo& rule) {
-  auto others = items_of(kRuleFigures.substr(2), " ");
-  others.insert(others.end(), {"pattern", "priority", "apply-to", "except", "protects", "dry_run"});
+void refuse_other_keys(BodyReader& reader) {
+  const auto figures = items_of(kRuleFigures.substr(2), " ");
   for (const auto& item : reader.body().items()) {
     const std::string& key = item.key();
-    if (find_setting(kRetryRows, key) || find_setting(kFlowRows, key) ||
-        std::ranges::count(others, key) > 0)
-      continue;
+    if (reader.knows(key) || std::ranges::count(figures, key) > 0) continue;
     reader.fail("unknown key '" + key + "': expected " + setting_names(kRetryRows) +
                 "; a rule also takes pattern, priority, apply-to, except, protects and dry_run, "
                 "and the flow settings " +
                 setting_names(kFlowRows));
   }
-  if (auto read = read_rule_settings(reader.body(), rule); !read) reader.fail(read.error());
 }
 
 /// A 204 has no body, so the numbers that retry-spec 44 asks for are also in the headers.
@@ -121,16 +118,9 @@ Response rule_stored(Context& context, const RetryRuleInfo& rule, bool is_new) {
 
 void put_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  RetryRuleInfo rule{request->capture(0),
-                     request->capture(1),
-                     reader.required_text("pattern"),
-                     reader.integer("priority", 0, INT32_MIN, INT32_MAX),
-                     {}};
-  read_settings_of_rule(reader, rule);
-  rule.apply_to = reader.text("apply-to", "queues");
-  if (reader.has("except")) rule.except = reader.words("except");
-  rule.protects = reader.flag("protects", false);
+  const RetryRuleInfo rule = read_retry_rule(reader, request->capture(0), request->capture(1));
   const bool dry_run = asks_for_dry_run(*request, reader);
+  refuse_other_keys(reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   Login login = login_of(*request);
   login.unrestricted = request->caller.administrator();  // as for a policy
@@ -174,17 +164,6 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
 }
 
 }  // namespace
-
-Json rule_fields(const RetryRuleInfo& rule) {
-  Json out = to_json(rule.settings);
-  out.update(to_json(rule.flow));
-  out["pattern"] = rule.pattern;
-  out["priority"] = rule.priority;
-  if (rule.apply_to != "queues") out["apply-to"] = rule.apply_to;
-  if (!rule.except.empty()) out["except"] = rule.except;
-  if (rule.protects) out["protects"] = true;
-  return out;
-}
 
 /// A misspelt dry run must not change anything, so every other parameter is refused.
 bool asks_for_dry_run(const Request& request, BodyReader& reader) {

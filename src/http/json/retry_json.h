@@ -9,8 +9,6 @@ namespace tarry::http {
 
 /// Adds `schedule`, `total_ms` and `deliveries_max` to an object. The limit may be the default.
 void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64_t> limit);
-/// Returns what is stored of a rule, without its vhost and name.
-Json rule_fields(const RetryRuleInfo& rule);
 /// Looks at the body and the query of a request that writes a rule.
 bool asks_for_dry_run(const Request& request, BodyReader& reader);
 

@@ -1,6 +1,7 @@
 // The route behind `tarrymqctl protect` and the button on a queue's page.
 #include "http/api/auditor.h"
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
@@ -187,7 +188,6 @@ ProtectRequest read_request(const std::string& vhost, BodyReader& reader) {
   if (reader.has("priority")) out.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
   out.apply_to = reader.optional_text("apply-to");
   if (reader.has("except")) out.except = reader.words("except");
-  if (!reader.has("off")) return out;
   for (const std::string& word : reader.words("off")) {
     check(out.options.turn_off(word));
     if (word == "except" && reader.has("except")) reader.fail("except is both set and turned off");
@@ -257,10 +257,10 @@ Json check_failures(Context& context, Protection& plan) {
 }
 
 Json report(const ProtectRequest& asked, const Protection& plan) {
-  const Json rule = rule_fields(plan.rule);
+  const Json rule = to_json(plan.rule);
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
-  out["changes"] = plan.before ? changes_between(rule_fields(*plan.before), rule) : Sentences();
+  out["changes"] = plan.before ? changes_between(to_json(*plan.before), rule) : Sentences();
   out["losses"] = losses_json(plan.losses);
   out["summary"] = fate_of_a_failure(plan.rule, !asked.options.framework.empty());
   put_coverage(out, plan);
@@ -299,8 +299,8 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     Json out = report(asked, *plan);
     out.update(failures);
     out["dry_run"] = dry_run;
-    const Json before = plan->before ? rule_fields(*plan->before) : Json(),
-               after = rule_fields(plan->rule);
+    const Json before = plan->before ? to_json(*plan->before) : Json(),
+               after = to_json(plan->rule);
     request->audit.is_dry_run = dry_run || before == after;
     request->audit.value = {{"name", plan->rule.name}, {"old", before}, {"new", after}};
     if (dry_run) return responder.send(Response::json(out));

@@ -3,6 +3,7 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/queues.h"
 
@@ -10,13 +11,8 @@ namespace tarry::http {
 namespace {
 
 Json binding_json(const BindingInfo& binding, const Fields& fields) {
-  ObjectWriter out(fields);
-  out.put("source", binding.source);
+  ObjectWriter out(fields, to_json(binding));
   out.put("vhost", binding.vhost);
-  out.put("destination", binding.destination);
-  out.put("destination_type", binding.destination_is_queue ? "queue" : "exchange");
-  out.put("routing_key", binding.routing_key);
-  out.lazy("arguments", [&] { return to_json(binding.arguments); });
   out.put("properties_key", binding.properties_key);
   return out.take();
 }
@@ -126,8 +122,8 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
         "' is internal: it holds messages waiting for retry and cannot be bound"));
   }
   BodyReader reader(*request);
-  BindingSpec spec{pair.source, pair.destination, reader.text("routing_key"), to_queue,
-                   reader.table("arguments")};
+  BindingSpec spec{pair.source, pair.destination, "", to_queue, {}};
+  read_binding(reader, spec);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));

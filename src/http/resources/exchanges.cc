@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/exchanges.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 
 namespace tarry::http {
 namespace {
@@ -17,14 +18,8 @@ Json exchange_stats_json(Context& context, const ExchangeInfo& exchange, History
 
 Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields& fields,
                    const StatsRange& range) {
-  ObjectWriter out(fields);
-  out.put("name", exchange.name);
+  ObjectWriter out(fields, to_json(exchange));
   out.put("vhost", exchange.vhost);
-  out.put("type", exchange.type);
-  out.put("durable", exchange.durable);
-  out.put("auto_delete", exchange.auto_delete);
-  out.put("internal", exchange.internal);
-  out.lazy("arguments", [&] { return to_json(exchange.arguments); });
   out.put_name_or_null("policy", exchange.policy);
   out.put("operator_policy", Json());
   out.lazy("effective_policy_definition",
@@ -60,17 +55,7 @@ Response get_exchange(Context& context, const Request& request) {
 
 void put_exchange(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  ExchangeDeclare declare;
-  declare.name = exchange_of_path(request->capture(1));
-  declare.type = reader.required_text("type");
-  declare.durable = reader.flag("durable", false);
-  declare.auto_delete = reader.flag("auto_delete", false);
-  declare.internal = reader.flag("internal", false);
-  declare.arguments = reader.table("arguments");
-  // LavinMQ's flag for one that delays.
-  if (reader.flag("delayed", false) && declare.type != "x-delayed-message") {
-    declare.arguments.set("x-delayed-exchange", FieldValue::boolean(true));
-  }
+  ExchangeDeclare declare = read_exchange(reader, exchange_of_path(request->capture(1)), false);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.exchanges->declare(login_of(*request), request->capture(0), std::move(declare),
                                     created_or_updated(responder));

@@ -1,6 +1,7 @@
 // Permissions and topic permissions.
 #include "tarrymq/broker/management/permissions.h"
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/users.h"
 
 namespace tarry::http {
@@ -43,18 +44,14 @@ Response get_permission(Context& context, const Request& request) {
 
 void put_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  PermissionInfo permission{request->capture(1), request->capture(0),
-                            reader.required_text("configure"), reader.required_text("write"),
-                            reader.required_text("read")};
+  PermissionInfo permission = read_permission(reader, request->capture(1), request->capture(0));
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put(std::move(permission), created_or_updated(responder));
 }
 
 void put_topic_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  TopicPermissionInfo info{request->capture(1), request->capture(0),
-                           reader.required_text("exchange"), reader.required_text("write"),
-                           reader.required_text("read")};
+  auto info = read_topic_permission(reader, request->capture(1), request->capture(0));
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.permissions->put_topic(std::move(info), created_or_updated(responder));
 }

@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/policies.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
@@ -14,9 +15,8 @@ namespace tarry::http {
 namespace {
 
 Json policy_json(const PolicyInfo& policy) {
-  Json out{{"vhost", policy.vhost},       {"name", policy.name},
-           {"pattern", policy.pattern},   {"apply-to", policy.apply_to},
-           {"priority", policy.priority}, {"definition", to_json(policy.definition)}};
+  Json out = to_json(policy);
+  out.update({{"vhost", policy.vhost}, {"name", policy.name}});
   if (const auto keys = policy_keys_without_effect(policy); !keys.empty())
     out["keys_without_effect"] = keys;
   return out;
@@ -88,14 +88,7 @@ Response with_consequences(Response response, const Request& request,
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                 bool is_operator) {
   BodyReader reader(*request);
-  PolicyInfo policy;
-  policy.vhost = request->capture(0);
-  policy.name = request->capture(1);
-  policy.pattern = reader.required_text("pattern");
-  if (!reader.body().contains("definition")) reader.fail("'definition' is missing");
-  policy.definition = reader.table("definition");
-  policy.priority = reader.integer("priority", 0, INT32_MIN, INT32_MAX);
-  policy.apply_to = reader.text("apply-to", is_operator ? "queues" : "all");
+  const PolicyInfo policy = read_policy(reader, request->capture(0), request->capture(1), is_operator);
   const bool dry_run = is_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, policy.vhost))

@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/queues.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
@@ -148,11 +149,7 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
         "created and deleted with the queue that owns them"));
   }
   BodyReader reader(*request);
-  QueueDeclare declare;
-  declare.name = request->capture(1);
-  declare.durable = reader.flag("durable", false);
-  declare.auto_delete = reader.flag("auto_delete", false);
-  declare.arguments = reader.table("arguments");
+  QueueDeclare declare = read_queue(reader, request->capture(1), false);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.queues->declare(login_of(*request), request->capture(0), std::move(declare),
                                  created_or_updated(responder));

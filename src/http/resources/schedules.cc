@@ -59,16 +59,15 @@ Response get_schedule(Context& context, const Request& request) {
 void set_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto owner = owner_for(context, *request);
   if (!owner) return responder.send(owner.error());
-  const BodyReader reader(*request);
+  BodyReader reader(*request, JsonReader::lenient);
+  ScheduleRequest wanted = read_schedule(reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  auto wanted = schedule_from_json(reader.body());
-  if (!wanted) return responder.send(Response::bad_request(wanted.error()));
-  wanted->spec.vhost = request->capture(0);
-  wanted->spec.name = request->capture(1);
-  wanted->owner = *owner;
+  wanted.spec.vhost = request->capture(0);
+  wanted.spec.name = request->capture(1);
+  wanted.owner = *owner;
   // The record must never fall back on the body.
-  request->audit.value = to_json(wanted->spec, false);
-  context.broker.schedules->put(std::move(*wanted), created_or_updated(responder));
+  request->audit.value = to_json(wanted.spec, false);
+  context.broker.schedules->put(std::move(wanted), created_or_updated(responder));
 }
 
 void delete_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -5,6 +5,7 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/users.h"
@@ -32,8 +33,7 @@ std::vector<PermissionInfo> permissions_of(Context& context, const Json& body,
       break;
     }
     BodyReader each(rights);
-    out.push_back({user, vhost, each.required_text("configure"), each.required_text("write"),
-                   each.required_text("read")});
+    out.push_back(read_permission(each, user, vhost));
     if (each.reason()) reader.fail("permissions in vhost '" + vhost + "': " + *each.reason());
   }
   return out;
@@ -97,14 +97,11 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
   BodyReader reader(*request);
   UserInfo user;
   user.name = request->capture(0);
-  user.tags = reader.words("tags");
-  std::optional<std::string> password = reader.optional_text("password");
-  user.password_hash = reader.text("password_hash");
-  user.hashing_algorithm = reader.text("hashing_algorithm", user.hashing_algorithm);
+  if (!reader.body().contains("tags")) reader.fail("'tags' is missing");
+  std::optional<std::string> password = read_user(reader, user);
   if (user.name == "without-permissions" || user.name == "bulk-delete") {
     reader.fail("user name '" + user.name + "' is reserved because it is a path in this API");
   }
-  if (password && password->empty()) password.reset();  // such a user cannot log in by password
   if (password && !user.password_hash.empty())
     reader.fail("either 'password' or 'password_hash' is allowed, not both");
   auto rights = permissions_of(context, reader.body(), user.name, reader);

@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/vhosts.h"
 
 #include "http/api/common.h"
+#include "tarrymq/broker/json_objects.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/management/permissions.h"
@@ -20,15 +21,10 @@ Json vhost_states_json(const Context& context) {
 
 Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
                 const StatsRange& range) {
-  const std::string type = vhost.default_queue_type.empty() ? "classic" : vhost.default_queue_type;
-  ObjectWriter out(fields);
-  out.put("name", vhost.name);
-  out.put("description", vhost.description);
-  out.put("tags", vhost.tags);
-  out.put(
-      "metadata",
-      Json{{"description", vhost.description}, {"tags", vhost.tags}, {"default_queue_type", type}});
-  out.put("default_queue_type", type);
+  Json given = to_json(vhost);
+  if (vhost.default_queue_type.empty())
+    given["default_queue_type"] = given["metadata"]["default_queue_type"] = "classic";
+  ObjectWriter out(fields, std::move(given));
   out.put("tracing", vhost.tracing);
   out.put("protected_from_deletion", vhost.protected_from_deletion);
   out.lazy("cluster_state", [&] { return vhost_states_json(context); });
@@ -47,15 +43,10 @@ void put_vhost(Context& context, std::shared_ptr<Request> request, Responder res
   // What the body leaves out stays as it is.
   VhostInfo info = find_vhost(context, request->capture(0)).value_or(VhostInfo());
   info.name = request->capture(0);
-  info.description = reader.text("description", info.description);
-  if (reader.has("tags")) info.tags = reader.words("tags");
   // RabbitMQ also takes the older spelling without underscores.
-  info.default_queue_type = reader.text("defaultqueuetype", info.default_queue_type);
-  info.default_queue_type = reader.text("default_queue_type", info.default_queue_type);
-  if (info.default_queue_type == "undefined") info.default_queue_type.clear();
-  info.protected_from_deletion =
-      reader.flag("protected_from_deletion", info.protected_from_deletion);
-  info.tracing = reader.flag("tracing", info.tracing);
+  if (const auto type = reader.optional_text("defaultqueuetype"))
+    info.default_queue_type = *type == "undefined" ? "" : *type;
+  info = read_vhost(reader).applied_to(std::move(info));
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (request->caller.token)  // Only its scopes give it rights.
     return context.broker.vhosts->put(std::move(info), created_or_updated(responder));

@@ -29,8 +29,10 @@ struct ScheduleRun {
   bool routed = false;
 };
 
+class JsonReader;
+
 /// Reads and checks all but the vhost, the name and the owner.
-Result<ScheduleRequest, std::string> schedule_from_json(const nlohmann::json& object);
+ScheduleRequest read_schedule(JsonReader& in);
 /// Writes the same fields, but for the pause. The content is the payload and the properties.
 nlohmann::json to_json(const ScheduleSpec& spec, bool with_content);
 

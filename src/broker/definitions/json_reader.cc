@@ -1,4 +1,4 @@
-#include "broker/definitions/definitions_entry.h"
+#include "tarrymq/broker/json_reader.h"
 
 #include <algorithm>
 #include <cctype>
@@ -96,89 +96,104 @@ bool is_blank_json(const json& value) {
   return value.is_string() ? value.get_ref<const std::string&>().empty() : value.empty();
 }
 
-void EntryReader::fail(std::string reason) {
-  if (!error_) error_ = std::move(reason);
+void JsonReader::fail(std::string reason) {
+  if (!reason_) reason_ = std::move(reason);
 }
 
-void EntryReader::adopt_error(const char* key, const EntryReader& inner) {
-  if (inner.error_) fail("in '" + std::string(key) + "', " + *inner.error_);
+void JsonReader::adopt_failure(const char* key, const JsonReader& inner) {
+  if (inner.reason_) fail("in '" + std::string(key) + "', " + *inner.reason_);
 }
 
-bool EntryReader::has(const char* key) const { return entry_.contains(key); }
+/// An import's report has to show which value it means.
+void JsonReader::refuse(const char* key, const std::string& expected, const json& value) {
+  const bool shows_value = is_lenient() && !std::string_view(key).starts_with("password");
+  fail("'" + std::string(key) + "' must be " + expected +
+       (shows_value ? ", got " + described_value(value) : ""));
+}
 
-const json* EntryReader::find(const char* key) {
+bool JsonReader::knows(std::string_view key) const { return std::ranges::count(known_, key) > 0; }
+
+const json* JsonReader::find(const char* key) const {
   known_.emplace_back(key);
-  const auto found = entry_.find(key);
-  return found == entry_.end() || found->is_null() ? nullptr : &*found;
+  const auto found = body_.find(key);
+  return found == body_.end() || found->is_null() ? nullptr : &*found;
 }
 
-const json* EntryReader::require(const char* key) {
+const json* JsonReader::require(const char* key) {
   const json* value = find(key);
   if (!value) fail("'" + std::string(key) + "' is missing");
   return value;
 }
 
-template <class T>
-std::optional<T> EntryReader::convert(const char* key, std::optional<T> (*conversion)(const json&),
-                                      const char* expected) {
+std::optional<std::string> JsonReader::optional_text(const char* key) {
   const json* value = find(key);
   if (!value) return std::nullopt;
-  auto converted = conversion(*value);
-  if (!converted) {
-    const bool secret = std::string_view(key).starts_with("password");
-    fail("'" + std::string(key) + "' must be " + expected +
-         (secret ? "" : ", got " + described_value(*value)));
-  }
-  return converted;
+  auto text = is_lenient() || value->is_string() ? text_from_json(*value) : std::nullopt;
+  if (!text) refuse(key, "a string", *value);
+  return text;
 }
 
-std::optional<std::string> EntryReader::text(const char* key) {
-  return convert(key, text_from_json, "a string");
+std::string JsonReader::text(const char* key, std::string fallback) {
+  return optional_text(key).value_or(std::move(fallback));
 }
 
-std::string EntryReader::required_text(const char* key) {
-  return require(key) ? text(key).value_or("") : "";
-}
+std::string JsonReader::required_text(const char* key) { return require(key) ? text(key) : ""; }
 
-std::string EntryReader::name(const char* key) {
+std::string JsonReader::name(const char* key) {
   std::string value = required_text(key);
   if (value.empty()) fail("'" + std::string(key) + "' must not be empty");
   return value;
 }
 
-std::optional<bool> EntryReader::flag(const char* key) {
+std::optional<bool> JsonReader::optional_flag(const char* key) {
+  const json* value = find(key);
+  if (!value) return std::nullopt;
   // In a field that can only be on or off, 1 and 0 are not ambiguous either.
-  if (const json* value = find(key)) {
-    const auto number = integer_from_json(*value);
-    if (number == 0 || number == 1) return number == 1;
-  }
-  return convert(key, flag_from_json, "true or false");
+  const auto number = is_lenient() ? integer_from_json(*value) : std::nullopt;
+  if (number == 0 || number == 1) return number == 1;
+  const auto flag = flag_from_json(*value);
+  if (!flag) refuse(key, "true or false", *value);
+  return flag;
 }
 
-std::optional<int64_t> EntryReader::integer(const char* key) {
-  return convert(key, integer_from_json, "an integer");
+int64_t JsonReader::integer(const char* key, int64_t fallback, int64_t min, int64_t max) {
+  const json* value = find(key);
+  if (!value) return fallback;
+  const auto number = integer_from_json(*value);
+  if (number && *number >= min && *number <= max) return *number;
+  const std::string range = " from " + std::to_string(min) + " to " + std::to_string(max);
+  refuse(key, "an integer" + (min == INT64_MIN && max == INT64_MAX ? "" : range), *value);
+  return fallback;
 }
 
-std::optional<std::vector<std::string>> EntryReader::words(const char* key) {
-  return convert(key, words_from_json, "a list of strings or a comma-separated string");
+std::optional<std::vector<std::string>> JsonReader::optional_words(const char* key) {
+  const json* value = find(key);
+  if (!value) return std::nullopt;
+  auto words = words_from_json(*value);
+  if (!words) refuse(key, "a list of strings or a comma-separated string", *value);
+  return words;
 }
 
-const json& EntryReader::object(const char* key) {
+std::vector<std::string> JsonReader::words(const char* key) {
+  return optional_words(key).value_or(std::vector<std::string>());
+}
+
+const json& JsonReader::object(const char* key) {
   static const json kEmpty = json::object();
   const json* value = find(key);
-  if (!value || is_blank_json(*value)) return kEmpty;
+  // PHP writes an empty object as a list.
+  if (!value || (is_blank_json(*value) && (is_lenient() || value->is_array()))) return kEmpty;
   if (value->is_object()) return *value;
-  fail("'" + std::string(key) + "' must be an object, got " + described_value(*value));
+  refuse(key, "an object", *value);
   return kEmpty;
 }
 
-FieldTable EntryReader::to_table(const char* key, const json& values) {
-  constexpr size_t kBytesMax = 128 << 10;  // as in a request for one object
+FieldTable JsonReader::to_table(const char* key, const json& values) {
   auto converted = table_from_json(values);
   if (!converted) {
     fail("in '" + std::string(key) + "', " + converted.error());
-  } else if (converted->encode().size() > kBytesMax) {
-    fail("'" + std::string(key) + "' must have at most " + std::to_string(kBytesMax) +
+  } else if (converted->encode().size() > kArgumentBytesMax) {
+    fail("'" + std::string(key) + "' must have at most " + std::to_string(kArgumentBytesMax) +
          " bytes when encoded as an AMQP table");
   } else {
     return std::move(*converted);
@@ -186,34 +201,32 @@ FieldTable EntryReader::to_table(const char* key, const json& values) {
   return {};
 }
 
-FieldTable EntryReader::table(const char* key) { return to_table(key, object(key)); }
+FieldTable JsonReader::table(const char* key) { return to_table(key, object(key)); }
 
-FieldTable EntryReader::settings(const char* key, std::string_view prefix) {
+FieldTable JsonReader::settings(const char* key, std::string_view prefix) {
+  if (!is_lenient()) return table(key);
   json values = object(key);
   convert_settings(values, prefix);
   return to_table(key, values);
 }
 
-std::vector<std::string> EntryReader::suspect_fields() const {
+std::vector<std::string> JsonReader::notes() const {
   constexpr size_t kSimilarLettersMin = 3;
-  const auto is_known = [this](std::string_view key) {
-    return std::ranges::find(known_, key) != known_.end();
-  };
-  std::vector<std::string> sentences;
-  for (auto it = entry_.begin(); it != entry_.end(); ++it) {
+  std::vector<std::string> sentences = notes_;
+  for (auto it = body_.begin(); it != body_.end(); ++it) {
     const std::string& field = it.key();
-    if (is_known(field)) continue;
+    if (knows(field)) continue;
     std::string_view nearest;
     size_t letters = kSimilarLettersMin - 1;
     for (const std::string_view key : known_) {
-      if (common_start(field, key) <= letters || entry_.contains(key)) continue;
+      if (common_start(field, key) <= letters || body_.contains(key)) continue;
       letters = common_start(field, key);
       nearest = key;
     }
     const std::string ignored = "the unknown field '" + field + "' is ignored; ";
     if (!nearest.empty())
       sentences.push_back(ignored + "did you mean '" + std::string(nearest) + "'?");
-    else if (field.starts_with("x-") && is_known("arguments"))
+    else if (field.starts_with("x-") && knows("arguments"))
       sentences.push_back(ignored + "it belongs in 'arguments'");
   }
   return sentences;
