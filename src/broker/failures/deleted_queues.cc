@@ -32,25 +32,47 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
   void give_overrides(bool binds) {
     if (!binds) stored_.bindings.clear();
     const definition::StoredQueue& old = stored_.queue;
-    if (old.retry_override.empty() && old.flow_override.empty()) return check_due_times();
-    const auto edit = [this, &old](QueueEntry& entry,
-                                   DefinitionBatch& batch) -> Result<void, PeerError> {
-      if (entry.identity().type == QueueType::stream || !entry.retry_override->empty() ||
-          !entry.flow_override->empty())
-        return {};
-      core_.registry.find_vhost(vhost_)->set_override(entry, old.retry_override);
-      set_flow_override(entry, old.flow_override, batch);
-      return {};
+    if (!has_overrides() && !is_paused() && stored_.exceptions.empty()) return check_due_times();
+    const auto edit = [this](QueueEntry& entry, DefinitionBatch& batch) {
+      return give_settings(entry, batch);
     };
     change_queue(core_, &login_, vhost_, old.declare.name, "settings", edit,
                  [self = shared_from_this()](const Result<void, PeerError>& changed) {
-                   // Without them, planned jobs might run at once.
+                   // Without them, planned or paused jobs might run at once.
                    if (!changed) return self->answer_(changed.error());
                    self->check_due_times();
                  });
   }
 
  private:
+  bool has_overrides() const {
+    return !stored_.queue.retry_override.empty() || !stored_.queue.flow_override.empty();
+  }
+  bool is_paused() const {
+    const std::optional<Pause>& pause = stored_.queue.pause;
+    return pause && pause->until_ms.value_or(UINT64_MAX) > core_.clock.wall_now().floor_ms();
+  }
+
+  /// What an operator has given to a queue that was declared again stays as it is.
+  Result<void, PeerError> give_settings(QueueEntry& entry, DefinitionBatch& batch) const {
+    const definition::StoredQueue& old = stored_.queue;
+    if (entry.identity().type == QueueType::stream) return {};
+    GroupExceptions missing = stored_.exceptions;
+    if (const auto& present = entry.flow().exceptions)
+      std::erase_if(missing, [&](const auto& one) { return present->contains(one.first); });
+    if (auto set = missing.empty() ? Result<void, PeerError>() : set_exceptions(entry, missing, batch); !set)
+      return set;
+    if (is_paused() && entry.flow().pause_ends_ms() <= core_.clock.wall_now().floor_ms()) {
+      entry.changed_flow().set_pause(old.pause);
+      definition::put_queue(entry, batch);
+    }
+    if (has_overrides() && entry.retry_override->empty() && entry.flow_override->empty()) {
+      core_.registry.find_vhost(vhost_)->set_override(entry, old.retry_override);
+      set_flow_override(entry, old.flow_override, batch);
+    }
+    return {};
+  }
+
   /// A client may have declared the queue again with other arguments.
   void check_due_times() {
     const definition::StoredQueue& old = stored_.queue;

@@ -19,7 +19,7 @@ constexpr uint32_t kCalmSweepMs = 1000, kBusySweepMs = 50, kTrashesPerSweepMs = 
 constexpr size_t kTrashesWithoutQueueMax = 1000;
 constexpr const char* kTooManyTrashes =
     "the trash keeps the messages of at most 1000 deleted queues";
-constexpr uint32_t kFormatOfDuplicates = 16;
+constexpr uint32_t kFormatOfDuplicates = 16, kFormatOfExceptions = 18;
 // A message that is on its way into an empty trash, or a redrive out of it, is done long before.
 constexpr uint64_t kEmptyTrashMs = 60'000;
 
@@ -221,7 +221,7 @@ void Trashes::release(const Vhost& vhost, const QueueEntry& queue, DefinitionBat
   entry->owner = nullptr;
   const bool is_stored = !entry->stored.empty();
   if (!is_erased && queue.stored() && entry->messages() > 0) {
-    set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue)));
+    set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue), core_.may_use_format(kFormatOfExceptions)));
     batch.puts.emplace_back(definition::trash_key(vhost.name, entry->identity.name), entry->stored);
     core_.failed_jobs.move(queue.handle->id, trash_id(entry->id), batch);
     entry->used_ms = core_.clock.wall_now().floor_ms();

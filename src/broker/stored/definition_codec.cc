@@ -148,6 +148,16 @@ void fields(StoredQueue& queue, Visitor& visit) {
   if (has_read_pause) queue.pause = std::move(pause);
 }
 
+static void visit_exceptions(GroupExceptions& exceptions, Visitor& visit) {
+  std::vector<std::string> texts;
+  for (const auto& [key, one] : exceptions) texts.insert(texts.end(), {key, value_of(one)});
+  if (!visit({"exceptions", !texts.empty()}, texts)) return;
+  for (size_t i = 0; i + 1 < texts.size(); i += 2) {
+    if (const auto table = open_value(texts[i + 1]))
+      exceptions[texts[i]] = object_from<GroupException>({}, *table);
+  }
+}
+
 void fields(StoredTrash& trash, Visitor& visit) {
   fields(trash.queue, visit);
   // The arguments stay encoded, because they may already be as deep as a table can be.
@@ -162,6 +172,7 @@ void fields(StoredTrash& trash, Visitor& visit) {
     }
   }
   visit("lacks_bindings", trash.lacks_bindings);
+  visit_exceptions(trash.exceptions, visit);
 }
 
 void fields(GroupException& exception, Visitor& visit) {
@@ -483,10 +494,11 @@ static StoredQueue stored_queue_of(const QueueEntry& entry) {
 std::string queue_value(const QueueEntry& entry) { return value_of(stored_queue_of(entry)); }
 
 std::string trash_value(QueueId id, const QueueEntry& entry,
-                        const std::optional<std::vector<BindingSpec>>& bindings) {
+                        const std::optional<std::vector<BindingSpec>>& bindings, bool with_exceptions) {
   StoredTrash trash{stored_queue_of(entry), bindings.value_or(std::vector<BindingSpec>()),
                     !bindings};
   trash.queue.id = id;
+  if (with_exceptions && entry.flow().exceptions) trash.exceptions = *entry.flow().exceptions;
   return value_of(std::move(trash));
 }
 

@@ -99,6 +99,7 @@ struct StoredTrash {
   StoredQueue queue;  // Its id is the one from which the ids of the trash follow.
   std::vector<BindingSpec> bindings;
   bool lacks_bindings = false;  // They were too many.
+  GroupExceptions exceptions{};
 };
 struct StoredRedrive {
   RedriveInfo info;
@@ -138,9 +139,9 @@ T object_from(std::span<const std::string> key_parts, const FieldTable& table) {
 std::string tombstone_value();
 std::string exchange_value(const ExchangeSpec& spec);
 std::string queue_value(const QueueEntry& entry);
-/// Without `bindings`, they were too many.
+/// Without `bindings`, they were too many. The exceptions of groups need format 18.
 std::string trash_value(QueueId id, const QueueEntry& entry,
-                        const std::optional<std::vector<BindingSpec>>& bindings);
+                        const std::optional<std::vector<BindingSpec>>& bindings, bool with_exceptions);
 /// Adds the queue's definition to the batch, if it has one.
 void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
 std::string redrive_value(const StoredRedrive& redrive);
