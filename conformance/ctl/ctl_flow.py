@@ -50,7 +50,7 @@ def f3_an_override_is_set_shown_and_cleared(rig: Rig) -> None:
         "rate": "7/s", "group_rate": "300/15m burst 5", "group_limit": 2, "breaker_failures": 1,
         "breaker_probe_max": 3000, "breaker_hold_max": 5000, "isolate_suspects": False}, "the override")
     contains(rig.run("flow", "over")[0], "declared: group_by=header:k isolate_suspects=true\n", " rate=override",
-             "breaker: closed\n")
+             "breaker_probe_max=3s breaker_hold_max=5s", "breaker: closed\n")
     contains(rig.run("flow_set", "over", "--rate-limit", "8")[1], "group_limit=2 is no longer set")
     rig.run("flow_clear", "over")
     contains(rig.run("flow", "over")[0], "override: none\n")
@@ -82,7 +82,9 @@ def f10_groups_are_listed_given_exceptions_and_purged(rig: Rig) -> None:
     out, _ = rig.run("list_groups", "tenants", "-n", "1")
     check("\\x1b[2J\u00e4  paused  2" in out and "small" not in out, out)
     check([group["key"] for group in rig.json("list_groups", "tenants", "--state", "ready")] == ["small"], "--state")
-    contains(rig.run("flow", "tenants")[0], "1 group is paused.\n", "without_key: 0\n")
+    out, _ = rig.run("flow", "tenants")
+    contains(out, "1 group is paused.\n", "groups with their own pause, limit or rate: 1\n")
+    check(not any(word in out for word in ("exception", "without", "unsorted", "breaker", "job_keep")), out)
     contains(rig.run("group_set", "tenants", ODD_KEY, "--limit", "3")[1], "paused=true is no longer set")
     rig.run("group_clear", "tenants", ODD_KEY)
     contains(rig.run("group", "tenants", ODD_KEY)[0], "state: ready\n")
@@ -92,6 +94,7 @@ def f10_groups_are_listed_given_exceptions_and_purged(rig: Rig) -> None:
     declare(rig, "spaces", ["a"], group_by="header: k ")
     rig.run("publish", "spaces", "no key")
     until(lambda: rig.json("flow", "spaces")["without_key"] == 1, "one message has no key")
+    contains(rig.run("flow", "spaces")[0], "messages without a group key: 1\n")
     declare(rig, "dots", ["..", "other"])   # In a URL, this key could name the whole queue.
     contains(rig.run("purge_group", "dots", "..")[0], "purged 1 message")
     check([group["key"] for group in rig.json("list_groups", "dots")] == ["other"], "the purge of '..'")

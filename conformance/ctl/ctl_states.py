@@ -71,7 +71,7 @@ def every_place_has_the_same_number_of_waiting_messages(rig: Rig) -> None:
     until(lambda: newest_sample("queues/%2F/pay") == newest_sample("overview", "queue_totals") == WAITING, "the charts")
     with Terminal(rig, "top", "--once", columns=120) as terminal:
         row = table(terminal.finish(), "queue")[0]
-    check([int(row[key]) for key in ("waiting", "due", "planned")] == [WAITING, DUE, PLANNED], row)
+    check([int(row[key]) for key in ("waiting", "held_back", "planned")] == [WAITING, DUE, PLANNED], row)
 
 
 def the_older_fields_keep_their_values(rig: Rig) -> None:
@@ -91,7 +91,7 @@ def snoozes_are_no_failures(rig: Rig) -> None:
         check([row["waiting"] for row in table(out, "id")] == [str(FAILED)], out)
         contains(err, f"leaves out {SNOOZED} snoozed jobs of the {WAITING} waiting messages")
     with Terminal(rig, "list_failures", columns=160) as terminal:
-        check(table(terminal.finish(), "id")[0]["due"] == str(DUE), terminal.screen())
+        check(table(terminal.finish(), "id")[0]["held_back"] == str(DUE), terminal.screen())
     check(rig.run("list_messages")[0].count(" snoozed") == SNOOZED, "the marks in the list")
 
 

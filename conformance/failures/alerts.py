@@ -105,7 +105,7 @@ def test_discarded_and_unroutable_jobs_need_action_and_a_few_do_not(watched: Wat
         worker.sync()
     watched.expect(("losing", "many"), ("unroutable", ""))
     assert "rejected without requeue, and no dead-letter queue took them: 50 of" in str(watched.news)
-    assert any("'amq.default' has dropped 5" in one["text"] for one in watched.listed())
+    assert any("'amq.default' could not route 5" in one["text"] for one in watched.listed())
     watched.ctl("alerts amq.default --exchange --mute always")
     watched.expect(("losing", "many"))
 

@@ -232,8 +232,8 @@ check('what waits is retried now, and dropped', async (world) => {
   await in_dialog(page, 'Retry 1 message').click();
   await page.getByText('1 message sent back').waitFor();
   await until('it is ready', async () => (await queue(api, 'mails')).messages_ready === before.messages_ready + 1);
-  await button(page, 'Drop').click();
-  await in_dialog(page, 'Drop 3 messages').click();
+  await button(page, 'Erase').click();
+  await in_dialog(page, 'Erase 3 messages').click();
   await until('nothing waits', async () => (await queue(api, 'mails')).messages_delayed === 0);
   await page.getByText('No messages are waiting').waitFor();
   none(troubles);

@@ -175,7 +175,7 @@ check('planned messages are no failures, and are sent only by name', { ...RETRIE
   });
 
 const FAR = '2100-01-01T00:00:00Z';
-check('in an outage, every page has the same numbers of waiting, due and planned messages', { ...RETRIES, 'x-job-due-by': 'header:key', 'x-breaker-failures': 7 },
+check('in an outage, every page has the same numbers of waiting, held-back and planned messages', { ...RETRIES, 'x-job-due-by': 'header:key', 'x-breaker-failures': 7 },
   [...Array(9).fill('2000-01-01T00:00:00Z'), ...Array(6).fill(FAR)], async ({ page, show, channel, api }) => {
     const snooze = { 'x-retry-free': true, 'x-retry-delay': '1h' };
     const failure = (delay) => ({ 'x-retry-error': 'HTTP 503', 'x-retry-delay': delay });
@@ -190,9 +190,9 @@ check('in an outage, every page has the same numbers of waiting, due and planned
     const figure = (text) => page.locator('.figure', { hasText: text }).waitFor();
 
     await show(HERE);
-    for (const text of [/^Waiting5\s*2 snoozed$/, /^Planned6$/, /^Ready4.*4 retries are due$/s]) await figure(text);
+    for (const text of [/^Waiting5\s*2 snoozed$/, /^Planned6$/, /^Ready4.*4 retries are held back$/s]) await figure(text);
     await page.locator('.tabs').getByRole('link', { name: 'Waiting 5', exact: true }).waitFor();
-    await page.getByText('has 3 waiting, 4 due, 0 dead').waitFor();
+    await page.getByText('has 3 waiting, 4 held back, 0 dead').waitFor();
     await page.getByRole('img', { name: 'Messages: ready 4, unacked 0, waiting 5, planned 6', exact: true }).waitFor();
     await page.getByRole('img', { name: /^Failures per 5s: rejected 7, retries scheduled 7,/ }).waitFor();
     await looks_right(page, 'outage-queue');
@@ -204,7 +204,7 @@ check('in an outage, every page has the same numbers of waiting, due and planned
     await show('failures?queue=flowing');
     await page.locator('.causes').getByRole('row', { name: /^HTTP 503 3 4 0 / }).waitFor();
     equal(await page.locator('.causes').getByText('locked').count(), 0, 'causes of snoozes');
-    await page.getByText('4 retries are due').waitFor();
+    await page.getByText('4 retries are held back').waitFor();
     await looks_right(page, 'outage-failures');
     await page.getByRole('link', { name: '6 planned jobs' }).click();
     await reached(page, 'Planned jobs');

@@ -115,7 +115,7 @@ check('a dead-letter queue is listed and acted on by its name', async ({ page, a
   await dialog(page).getByLabel('To', { exact: true }).selectOption('origin');
   await button(dialog(page), `Move ${dead} messages`).waitFor();
   await button(dialog(page), 'Cancel').click();
-  await act(page, 'Drop', `${dead} dead letters match.`, dead);
+  await act(page, 'Erase', `${dead} dead letters match.`, dead);
   await until('the queue is empty', async () => (await matched(api, 'stored_in=failed')).dead === 0);
 });
 
@@ -130,7 +130,7 @@ check('one message, a selection and all vhosts are acted on', async ({ page, api
   await dialog(page).getByText('No retry comes for at least 5').waitFor();
   await button(dialog(page), 'Postpone 1 message').click();
   await page.locator('.timeline').getByText(/in (4h5\dm|5h)/).waitFor();
-  await act(page, 'Drop', 'cannot be brought back', 1);
+  await act(page, 'Erase', 'cannot be brought back', 1);
   await page.getByText('This message is no longer here').waitFor();
   equal(await matched(api, 'queue=mails'), { dead: 2, ready: 0, waiting: 3 }, 'what is left of mails');
 
@@ -187,7 +187,7 @@ check('the trash is named before a deletion, and its messages are moved and drop
   await dialog(page).getByText('3 messages in the trash will be lost too.').waitFor();
   await button(dialog(page), 'Cancel').click();
   await show('failures?text=credit&state=any');
-  await act(page, 'Drop', '1 message in the trash matches', 1);
+  await act(page, 'Erase', '1 message in the trash matches', 1);
   await show('queues/%2F/sms?tab=trash');
   await page.locator('.found').getByLabel('Select bad number').check();
   await button(page, 'Move to …').click();
@@ -209,7 +209,7 @@ check('the trash of a delayed exchange is reached from the overview', async ({ p
   await page.getByText('Dropped: no route').waitFor();
   await show('exchanges/%2F/later');
   await button(page, 'Delete …').click();
-  await dialog(page).getByText('Its delayed messages will go to the trash').waitFor();
+  await dialog(page).getByText('Its planned messages will go to the trash').waitFor();
 });
 
 check('a purge and a deletion are undone', async ({ page, api, show }) => {

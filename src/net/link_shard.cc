@@ -55,7 +55,7 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
   boost::system::error_code ec;
   socket.assign(address.ss_family == AF_INET6 ? tcp::v6() : tcp::v4(), fd, ec);
   if (ec) {
-    log_for("net")->warn("dropped a new connection: {}", ec.message());
+    log_for("net")->warn("closed a new connection: {}", ec.message());
     ::close(fd);
     shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
     return;

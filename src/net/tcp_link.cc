@@ -44,7 +44,7 @@ void TcpLink::watch(uint32_t events) {
   if (links_->poller().change(*this, socket_.get(), watched_, events)) {
     watched_ = events;
   } else if (!failed_) {
-    log_for("net")->warn("dropped a connection, because the kernel cannot watch its socket");
+    log_for("net")->warn("closed a connection, because the kernel cannot watch its socket");
     abort();
   }
 }

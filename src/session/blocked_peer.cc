@@ -101,7 +101,7 @@ void BlockedPeer::give_up_place() {
   connection_.close_now(
       reply::connection_forced,
       "connections_max was reached during an alarm, so this blocked publisher was closed to "
-      "admit a new client, and its unread publishes were dropped");
+      "admit a new client, and its unread publishes are lost");
 }
 
 }  // namespace tarry

@@ -107,7 +107,8 @@ bool MemoryShare::admit_reply(Body body) {
   if (!connection_memory.output.tight() || out.unsent_bytes() <= most) return true;
   if (!std::exchange(dropped_a_reply_, true)) {
     log_for("session")->warn(
-        "{}: dropping direct replies because the client is not reading and memory_limit_bytes "
+        "{}: direct replies are being lost, because the client is not reading and "
+        "memory_limit_bytes "
         "leaves no room for them",
         connection_.name());
   }

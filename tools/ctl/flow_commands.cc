@@ -27,6 +27,36 @@ void say_skipped_settings(const Session& session, const Json& flow) {
     session.warn("a setting is skipped: " + cell(at_path(skipped, "reason")));
 }
 
+/// Takes out the defaults of settings that need another one, which the queue does not have.
+void remove_idle_defaults(Json& flow) {
+  for (const tarry::SettingKey& key : tarry::kFlowRows) {
+    if (!key.needs || !at_path(flow["effective"], key.needs).is_null() ||
+        text_at(flow["sources"], key.name) != "default")
+      continue;
+    flow["effective"].erase(key.name);
+    flow["sources"].erase(key.name);
+  }
+}
+
+/// Prints only the figures that apply to the queue and are not 0.
+void print_flow_figures(const Json& flow) {
+  const bool has_groups = !at_path(flow, "effective.group_by").is_null();
+  const std::string groups = has_groups ? "groups" : "kinds of jobs";
+  const auto print = [&](const char* key, const std::string& label) {
+    if (number_at(flow, key) > 0) std::cout << label << ": " << number_at(flow, key) << "\n";
+  };
+  print("held_back", "messages held back");
+  print("groups", groups + " with messages");
+  print("groups_halted", groups + " that are halted");
+  print("groups_planned", groups + " behind a planned job");
+  print("groups_breaker_open", groups + " with an open breaker");
+  print("exceptions", groups + " with their own pause, limit or rate");
+  if (has_groups) print("without_key", "messages without a group key");
+  print("unsorted", "unsorted messages, which are not yet in their " + groups);
+  print("workers_failing", "workers that fail what others finish");
+  print("suspects", "messages suspected of crashing workers");
+}
+
 void show_flow(Session& session, const FlowCall& call) {
   Json flow = session.client().get(call.at("/flow"));
   if (session.format() == Format::json) return print_object(flow, Format::json);
@@ -34,16 +64,16 @@ void show_flow(Session& session, const FlowCall& call) {
   const Json rule = at_path(flow, at_path(flow, "policy").is_null() ? "rule" : "policy");
   std::cout << "rule: " << (rule.is_null() ? "" : rule_names(flow) + " with ")
             << settings_text(rule) << "\n";
+  remove_idle_defaults(flow);
   for (const char* key : {"declared", "override", "effective", "sources"})
     std::cout << key << ": " << settings_text(flow[key]) << "\n";
-  for (const char* key :
-       {"paused", "groups", "groups_halted", "groups_planned", "groups_breaker_open", "exceptions",
-        "workers_failing", "without_key", "held_back", "unsorted", "suspects"})
-    std::cout << key << ": " << cell(flow[key]) << "\n";
-  Json& breaker = flow["breaker"];
-  spell_out_times(breaker);
-  print_object({{"breaker", breaker["state"] == "open" ? breaker : breaker["state"]}},
-               Format::table);
+  print_flow_figures(flow);
+  if (!at_path(flow, "effective.breaker_failures").is_null()) {
+    Json& breaker = flow["breaker"];
+    spell_out_times(breaker);
+    print_object({{"breaker", breaker["state"] == "open" ? breaker : breaker["state"]}},
+                 Format::table);
+  }
   say_skipped_settings(session, flow);
 }
 
@@ -56,13 +86,14 @@ Json replace(Session& session, const std::string& route, const char* field, cons
   say_lost_settings(session);
   for (const auto& [name, value] : before.items()) {
     if (body.contains(name) || value.is_null() || value == false) continue;
-    session.warn(name + "=" + cell(value) + " is no longer set");
+    session.warn(name + "=" + value_text(name, value) + " is no longer set");
   }
   Json now = session.client().try_get(route);
   if (now.is_null()) return now;
   if (session.format() == Format::json) {
     print_object(now, Format::json);
   } else if (!session.quiet) {
+    if (now.contains("sources")) remove_idle_defaults(now);
     for (const char* key : {field, "effective"}) {
       if (now.contains(key)) std::cout << key << ": " << settings_text(now[key]) << "\n";
     }

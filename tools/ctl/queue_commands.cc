@@ -182,7 +182,7 @@ std::string exchange_deletion_plan(Session& session, const std::string& vhost,
   const uint64_t dropped = contents.in_transient_trash;
   if (contents.queued + dropped == 0) return "";
   return "delete exchange '" + name + "' in vhost '" + vhost + "' with " +
-         counted(contents.queued, "delayed message") +
+         counted(contents.queued, "planned message") +
          (dropped > 0 ? " and " + counted(dropped, "message") + " in the trash"
                       : ". If it is durable, tarrymqctl timeline will show how to undo this");
 }

@@ -178,7 +178,9 @@ std::string settings_text(const Json& settings) {
   std::string text;
   for (const std::string& key : setting_keys()) {
     const Json value = at_path(settings, key);
-    if (!value.is_null()) tarry::add_listed(text, key + "=" + cell(value), " ");
+    if (value.is_null()) continue;
+    const bool is_flow = find_setting(kFlowRows, key) != nullptr;
+    tarry::add_listed(text, key + "=" + (is_flow ? value_text(key, value) : cell(value)), " ");
   }
   return text.empty() ? "none" : text;
 }

@@ -73,10 +73,10 @@ void add_stream_commands(CLI::App& app, Session& session) {
           });
   add_required(*forget, "reader", o->reader)->check(not_empty());
   CLI::App* trim =
-      add("trim_stream", "Drops the whole segments before a point, but never the newest",
+      add("trim_stream", "Erases the whole segments before a point, but never the newest",
           [o, &session](Text at, Text vhost) {
             session.confirm([&] {
-              return "drop the messages before " + o->point + " from stream '" + o->stream +
+              return "erase the messages before " + o->point + " from stream '" + o->stream +
                      "' in vhost '" + vhost + "'";
             });
             print_object(session.client().send("POST", at + "/trim", {{"before", o->point}}),

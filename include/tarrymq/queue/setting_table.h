@@ -115,13 +115,13 @@ inline constexpr SettingKey kFlow[] = {
      "Where the id of a job comes from: message-id, correlation-id or header:NAME"},
     {"job_keep", "x-job-keep", one_of(kKeeps), &FlowSettings::job_keep,
      "last (a publish replaces the job with its id) or first (a publish with the id of a "
-     "job is dropped as a duplicate)", "job_id_by"},
+     "job is discarded as a duplicate)", "job_id_by"},
     {"job_window", "x-job-window", {duration, 1, 86'400'000}, &FlowSettings::job_window_ms,
-     "With first, drop duplicates for this long even if the job has ended, in ms or such as 10m",
+     "With first, discard duplicates for this long even if the job has ended, in ms or such as 10m",
      "job_id_by"},
     {"breaker_by", "", kSourceList, &FlowSettings::breaker_by,
-     "Where the kind of a job comes from, as for group_by; each kind has a breaker, and kinds "
-     "change no order", "breaker_failures"},
+     "Where the kind of a job comes from, as for group_by; each kind has a breaker, and the order "
+     "of delivery stays the same", "breaker_failures"},
 };
 
 /// What an operator may set for one group. The rows name no member of GroupException.

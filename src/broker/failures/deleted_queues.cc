@@ -60,7 +60,9 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
     GroupExceptions missing = stored_.exceptions;
     if (const auto& present = entry.flow().exceptions)
       std::erase_if(missing, [&](const auto& one) { return present->contains(one.first); });
-    if (auto set = missing.empty() ? Result<void, PeerError>() : set_exceptions(entry, missing, batch); !set)
+    if (auto set =
+            missing.empty() ? Result<void, PeerError>() : set_exceptions(entry, missing, batch);
+        !set)
       return set;
     if (is_paused() && entry.flow().pause_ends_ms() <= core_.clock.wall_now().floor_ms()) {
       entry.changed_flow().set_pause(old.pause);

@@ -151,7 +151,7 @@ void check_all_letters(Core& core, const Login& login, const std::string& vhost,
   };
   const PeerError refusal = PeerError::access_refused(
       queue_named(queue, vhost) + " holds dead letters of a queue that user '" + login.user +
-      "' may not read; list, retry or drop your own with a filter");
+      "' may not read; list, retry or erase your own with a filter");
   in_vhost(core, login, vhost, std::move(answer),
            [=, &core](VhostFace& face, const Actor&, const Answer<void>& done) {
              Holders holders = with_trash ? core.trashes->find(vhost, queue) : Holders();

@@ -333,7 +333,7 @@ class QueueManager final : public QueueOperations {
       return drop_companion(login, vhost, name, false, erase, std::move(answer));
     if (const auto info = find(vhost, name); info && info->type == QueueType::stream) {
       return answer(bad_request(queue_named(name, vhost) +
-                                " is a stream, which cannot be purged; to drop its old messages, "
+                                " is a stream, which cannot be purged; to erase its old messages, "
                                 "POST to /api/queues/{vhost}/{stream}/trim"));
     }
     const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
@@ -410,8 +410,9 @@ class QueueManager final : public QueueOperations {
         if (!outcome) return answer(outcome.error());
         if (refused) {
           return answer(PeerError::precondition_failed(
-              queue_named(name, vhost) + " not empty: it shows the delayed messages of queue '" +
-              owner + "'; purge it first to discard them"));
+              queue_named(name, vhost) +
+              " not empty: it shows the waiting and planned messages of queue '" + owner +
+              "'; purge it first to discard them"));
         }
         // A drop gives a reason only if it had to leave messages behind.
         if (!outcome->reason.empty()) return answer(PeerError::soft(506, outcome->reason));

@@ -260,11 +260,11 @@ class RetryManager final : public RetryOperations {
     queue = meant_queue(core_.registry, vhost, queue);
     request.target = meant_queue(core_.registry, vhost, request.target);
     if (is_companion_name(queue) || (is_holding_name(queue) && !trash_of(request.filter))) {
-      return answer(
-          bad_request(queue_named(queue, vhost) +
-                      " holds delayed messages, not dead letters; to release them now, POST to "
-                      "delayed/redeliver of " +
-                      (is_companion_name(queue) ? "the queue that owns it" : "this queue")));
+      return answer(bad_request(
+          queue_named(queue, vhost) +
+          " holds waiting or planned messages, not dead letters; to release them now, POST to "
+          "delayed/redeliver of " +
+          (is_companion_name(queue) ? "the queue that owns it" : "this queue")));
     }
     if (is_companion_name(request.target)) {
       return answer(bad_request("'target': " + internal_queue(request.target, vhost).text));

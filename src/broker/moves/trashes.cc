@@ -221,7 +221,8 @@ void Trashes::release(const Vhost& vhost, const QueueEntry& queue, DefinitionBat
   entry->owner = nullptr;
   const bool is_stored = !entry->stored.empty();
   if (!is_erased && queue.stored() && entry->messages() > 0) {
-    set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue), core_.may_use_format(kFormatOfExceptions)));
+    set_stored(*entry, definition::trash_value(entry->id, queue, bindings_of(vhost, queue),
+                                               core_.may_use_format(kFormatOfExceptions)));
     batch.puts.emplace_back(definition::trash_key(vhost.name, entry->identity.name), entry->stored);
     core_.failed_jobs.move(queue.handle->id, trash_id(entry->id), batch);
     entry->used_ms = core_.clock.wall_now().floor_ms();

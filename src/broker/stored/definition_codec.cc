@@ -494,7 +494,8 @@ static StoredQueue stored_queue_of(const QueueEntry& entry) {
 std::string queue_value(const QueueEntry& entry) { return value_of(stored_queue_of(entry)); }
 
 std::string trash_value(QueueId id, const QueueEntry& entry,
-                        const std::optional<std::vector<BindingSpec>>& bindings, bool with_exceptions) {
+                        const std::optional<std::vector<BindingSpec>>& bindings,
+                        bool with_exceptions) {
   StoredTrash trash{stored_queue_of(entry), bindings.value_or(std::vector<BindingSpec>()),
                     !bindings};
   trash.queue.id = id;

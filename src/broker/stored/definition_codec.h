@@ -141,7 +141,8 @@ std::string exchange_value(const ExchangeSpec& spec);
 std::string queue_value(const QueueEntry& entry);
 /// Without `bindings`, they were too many. The exceptions of groups need format 18.
 std::string trash_value(QueueId id, const QueueEntry& entry,
-                        const std::optional<std::vector<BindingSpec>>& bindings, bool with_exceptions);
+                        const std::optional<std::vector<BindingSpec>>& bindings,
+                        bool with_exceptions);
 /// Adds the queue's definition to the batch, if it has one.
 void put_queue(const QueueEntry& entry, DefinitionBatch& batch);
 std::string redrive_value(const StoredRedrive& redrive);

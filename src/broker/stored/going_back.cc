@@ -76,7 +76,7 @@ std::string protected_backlogs(const DataSurvey& data) {
     if (!ids.contains(id)) continue;
     add_listed(lines,
                printable(name) +
-                   ": the older version would drop its transient messages, or apply a "
+                   ": the older version would lose its transient messages, or apply a "
                    "newer TTL to its backlog. Let consumers empty it, and check again.",
                "\n");
   }

@@ -55,9 +55,10 @@ Json held_json(const FlowInfo& info, TimeOfDay day) {
     return "Only probes go to " + printable(info.look.failing_workers) +
            ", because jobs fail there that other workers finish.";
   if (info.numbers[Figure::groups_breaker_open] > 0)
-    return groups(Figure::groups_breaker_open) + " held by an open breaker until a probe succeeds.";
+    return groups(Figure::groups_breaker_open) +
+           " held back by an open breaker until a probe succeeds.";
   if (info.numbers[Figure::groups_planned] > 0)
-    return groups(Figure::groups_planned) + " held up by a job that is planned for later.";
+    return groups(Figure::groups_planned) + " held back by a job that is planned for later.";
   if (info.paused_keys > 0)
     return std::to_string(info.paused_keys) +
            (info.paused_keys == 1 ? " group is" : " groups are") + " paused.";

@@ -2,10 +2,10 @@
 #include "tarrymq/broker/management/retry_rules.h"
 
 #include "http/api/common.h"
-#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/queue/setting_table.h"

@@ -173,7 +173,8 @@ void put_global(MetricsText& out, Management& broker, const OverviewInfo& info) 
   put("received_confirm", "Messages received from publishers that use confirms",
       info.received_with_confirm);
   put("confirmed", "Messages confirmed to publishers", info.received_confirmed);
-  put("unroutable_dropped", "Unroutable messages that were dropped", info.unroutable_dropped);
+  put("unroutable_dropped", "Unroutable messages that were not returned, and are lost",
+      info.unroutable_dropped);
   put("unroutable_returned", "Unroutable messages that were returned to their publisher",
       info.unroutable_returned);
   put_global_queue_counters(out, info.totals);

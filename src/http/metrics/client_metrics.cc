@@ -64,7 +64,8 @@ constexpr auto kChannelMetrics = std::to_array<ObjectMetric<ChannelFigures>>({
      "Unroutable messages that were returned to their publisher",
      read_atomic<&ChannelFigures::returned>},
     {kChannelInput, "channel_messages_unroutable_dropped_total",
-     "Unroutable messages that were dropped", read_atomic<&ChannelFigures::unroutable>},
+     "Unroutable messages that were not returned, and are lost",
+     read_atomic<&ChannelFigures::unroutable>},
 
     {kChannelOutput, "channel_messages_delivered_ack_total",
      "Messages delivered to consumers with manual acknowledgement",
@@ -109,7 +110,8 @@ void put_publish_sums(MetricsText& out, const OverviewInfo& info) {
     out.counter(stem + "unroutable_returned_total",
                 "Unroutable messages that were returned to their publisher",
                 as_double(info.unroutable_returned));
-    out.counter(stem + "unroutable_dropped_total", "Unroutable messages that were dropped",
+    out.counter(stem + "unroutable_dropped_total",
+                "Unroutable messages that were not returned, and are lost",
                 as_double(info.unroutable_dropped));
   }
 }

@@ -18,7 +18,7 @@ constexpr auto kExchangeTrafficMetrics = std::to_array<ObjectMetric<ExchangeInfo
      "Unroutable messages that were returned to their publisher",
      [](const ExchangeInfo& exchange) { return exchange.unroutable_returned; }},
     {kEachExchange, "exchange_messages_unroutable_dropped_total",
-     "Unroutable messages that were dropped",
+     "Unroutable messages that were not returned, and are lost",
      [](const ExchangeInfo& exchange) { return exchange.unroutable_dropped; }},
     {metric_group::kExchangeInOut, "exchange_messages_published_in_total",
      "Messages published to the exchange",

@@ -1,11 +1,11 @@
 // The route behind `tarrymqctl protect` and the button on a queue's page.
 #include "http/api/auditor.h"
 #include "http/api/common.h"
-#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
 #include "http/protect/recipe.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/queues.h"
@@ -64,8 +64,9 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                        ? ", and the groups take turns."
                        : ". Each group keeps its order, even across retries."));
   else if (kind)
-    out.push_back("Each kind of job, by " + kind->to_text() +
-                  ", has a breaker of its own. Kinds change no order and take no turns.");
+    out.push_back("Jobs with the same " + kind->to_text() +
+                  " have a breaker of their own, so one failing kind of job does not stop the "
+                  "others.");
   if (flow.group_limit) {
     out.push_back("Each group has at most " + counted(*flow.group_limit, "job", "jobs") +
                   " with the workers at a time.");
@@ -299,8 +300,7 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     Json out = report(asked, *plan);
     out.update(failures);
     out["dry_run"] = dry_run;
-    const Json before = plan->before ? to_json(*plan->before) : Json(),
-               after = to_json(plan->rule);
+    const Json before = plan->before ? to_json(*plan->before) : Json(), after = to_json(plan->rule);
     request->audit.is_dry_run = dry_run || before == after;
     request->audit.value = {{"name", plan->rule.name}, {"old", before}, {"new", after}};
     if (dry_run) return responder.send(Response::json(out));

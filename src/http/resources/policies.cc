@@ -2,10 +2,10 @@
 #include "tarrymq/broker/management/policies.h"
 
 #include "http/api/common.h"
-#include "tarrymq/broker/json_objects.h"
 #include "http/failures/lost_settings.h"
 #include "http/json/filter_json.h"
 #include "http/json/retry_json.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/policy_keys.h"
 #include "tarrymq/runtime/log.h"
@@ -88,7 +88,8 @@ Response with_consequences(Response response, const Request& request,
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                 bool is_operator) {
   BodyReader reader(*request);
-  const PolicyInfo policy = read_policy(reader, request->capture(0), request->capture(1), is_operator);
+  const PolicyInfo policy =
+      read_policy(reader, request->capture(0), request->capture(1), is_operator);
   const bool dry_run = is_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, policy.vhost))

@@ -2,11 +2,11 @@
 #include "tarrymq/broker/management/queues.h"
 
 #include "http/api/common.h"
-#include "tarrymq/broker/json_objects.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
 #include "http/resources/queue_selection.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/monitor/concerns.h"

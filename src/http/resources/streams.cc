@@ -83,7 +83,7 @@ void add_stream_routes(Router& router, Context& context) {
       .strict_body({offset})
       .audit({"queue", "change", "the place of the fed queue '{}'"});
   add(kPost, stream + "trim", bound(change_stream, trim),
-      "Drops the whole segments before an offset or a time, but never the newest", "200")
+      "Erases the whole segments before an offset or a time, but never the newest", "200")
       .strict_body({{"before", Field::point, kRequired}})
       .audit({"queue", "trim", "trimmed #"});
 }

@@ -2,9 +2,9 @@
 #include "tarrymq/broker/management/vhosts.h"
 
 #include "http/api/common.h"
-#include "tarrymq/broker/json_objects.h"
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
+#include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/permissions.h"
 
 namespace tarry::http {

@@ -133,7 +133,7 @@ class Responder {
   struct State {
     explicit State(std::shared_ptr<Sink> s) : sink(std::move(s)) {}
     ~State() {
-      if (sink) send(Response::error(500, "internal_error", "the request was dropped"));
+      if (sink) send(Response::error(500, "internal_error", "the request got no answer"));
     }
     void send(Response response) {
       if (auto to = std::move(sink)) to->deliver(std::move(response));

@@ -51,7 +51,7 @@ void find_alarms(const OverviewInfo& node, const TakeConcern& add) {
   }
   if (node.memory_alarm) {
     alarm("memory",
-          "Memory use is over its limit, so publishers are blocked until it drops. Consumers keep "
+          "Memory use is over its limit, so publishers are blocked until it falls. Consumers keep "
           "running, and adding more of them helps.");
   }
   if (!node.read_alarm.empty()) {

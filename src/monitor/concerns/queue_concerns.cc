@@ -42,8 +42,9 @@ void find_exchange_concerns(Monitor& monitor, const Survey& survey, const TakeCo
     // An exchange that has never routed a message may be one to which nobody wants to listen.
     Concern concern{.kind = ConcernKind::unroutable,
                     .needs_action = watch->acked_ms != 0,
-                    .text = "Exchange '" + name + "' has dropped " + counted(loss.bad, "of", "of") +
-                            " its last " + counted(loss.bad + loss.good, "message", "messages") +
+                    .text = "Exchange '" + name + "' could not route " +
+                            counted(loss.bad, "of", "of") + " its last " +
+                            counted(loss.bad + loss.good, "message", "messages") +
                             ", because no queue matched. They are gone for good.",
                     .size = loss.bad,
                     .since_ms = loss.since_ms,
@@ -203,7 +204,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
       // A named reader's count tells of new losses, and the stream's time may be another's.
       const uint64_t last_ms = reader.empty() ? stream.weight : 0;
       add({stream.vhost, stream.stream},
-          {ConcernKind::overtaken, recent, "Retention has dropped " + what + " had read them.",
+          {ConcernKind::overtaken, recent, "Retention has removed " + what + " had read them.",
            count, nullptr, 0, last_ms, 0, reader});
     };
     bool has_name = false;
@@ -239,10 +240,11 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
     const auto info = monitor_.broker.retries->settings(queue.vhost, queue.name);
     if (!info || !info->holds_dead_letters || info->dead_letter_obstacle.empty()) return;
     const uint64_t held = queue.numbers[Figure::dead_lettering];
-    add_if_readable(queue, {ConcernKind::no_target, true,
-                            "The queue holds back " + counted(held, "dead letter", "dead letters") +
-                                ", because " + info->dead_letter_obstacle + ".",
-                            held});
+    add_if_readable(queue,
+                    {ConcernKind::no_target, true,
+                     "The queue cannot pass on " + counted(held, "dead letter", "dead letters") +
+                         ", because " + info->dead_letter_obstacle + ".",
+                     held});
   }
 
   /// A publisher may leave a key out on purpose, but not send one that cannot be read.
@@ -272,7 +274,7 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
         queue,
         {ConcernKind::halted, true,
          counted(halted, "message is halted and stays", "messages are halted and stay") +
-             " until somebody retries, dead-letters or drops " + (halted == 1 ? "it." : "them."),
+             " until somebody retries, dead-letters or erases " + (halted == 1 ? "it." : "them."),
          halted});
   }
 
@@ -313,8 +315,8 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
            .needs_action = true,
            .text =
                counted(dropped.count,
-                       "message is in the trash, because no queue took it. Drop it, or bring it",
-                       "messages are in the trash, because no queue took them. Drop them, or "
+                       "message is in the trash, because no queue took it. Erase it, or bring it",
+                       "messages are in the trash, because no queue took them. Erase them, or "
                        "bring them") +
                " back with: " + trash_remedy(name.first, name.second),
            .size = dropped.count,
@@ -338,12 +340,12 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
   void add_lost(const QueueSummary& queue) {
     const uint64_t lost = queue.numbers[Figure::trash_lost];
     if (lost == 0) return;
-    add_if_readable(queue,
-                    {ConcernKind::lost, queue.numbers[Figure::trash_lost_ms] + kRecentMs > now_ms_,
-                     counted(lost, "dropped message is", "dropped messages are") +
-                         " gone for good, because the trash was off or at its bounds. A "
-                         "dead-letter queue would keep such messages.",
-                     lost, nullptr, 0, queue.numbers[Figure::trash_lost_ms]});
+    add_if_readable(
+        queue, {ConcernKind::lost, queue.numbers[Figure::trash_lost_ms] + kRecentMs > now_ms_,
+                counted(lost, "message that no queue took is", "messages that no queue took are") +
+                    " gone for good, because the trash was off or at its bounds. A "
+                    "dead-letter queue would keep such messages.",
+                lost, nullptr, 0, queue.numbers[Figure::trash_lost_ms]});
   }
 
   /// A queue with a TTL, a limit or many duplicates may keep its trash full, and that is no alarm.

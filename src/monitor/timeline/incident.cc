@@ -24,14 +24,14 @@ std::string story_of_failures(const Incident& one) {
   std::string story = one.cause.empty()           ? "Deliveries failed"
                       : one.cause == kNoErrorText ? "Messages failed without an error text"
                                                   : one.cause;
-  story += story.ends_with('.') ? " " : ". ";
+  if (!story.ends_with('.')) story += '.';
   const uint64_t dead = std::max(one.died, one.letters);
-  if (one.waited == 0 || is_loss) {
-    story +=
-        (one.ended_ms == 0 ? "So far, " : "") + counted(dead, "message died.", "messages died.");
-  } else {
-    story += backlog_in_words(one) + ", and " +
+  if (one.waited > 0 && !is_loss) {
+    story += " " + backlog_in_words(one) + ", and " +
              (dead == 0 ? "none died." : counted(dead, "died.", "died."));
+  } else if (dead > 0) {
+    story +=
+        (one.ended_ms == 0 ? " So far, " : " ") + counted(dead, "message died.", "messages died.");
   }
   if (one.kinds.contains("breaker")) story += " A breaker opened.";
   if (one.kinds.contains("dropped")) story += " Messages went to the trash.";

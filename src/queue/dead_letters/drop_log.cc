@@ -159,20 +159,19 @@ void DropLog::log_drops(uint64_t count) const {
   if (last_cause_.kept && !queue_.figures().erased)
     why +=
         "; to bring them back from the trash, run " + trash_remedy(identity.vhost, identity.name);
+  // "Dropped" promises that the trash has them.
+  const char* verb = last_cause_.kept ? "dropped" : last_cause_.warns ? "lost" : "discarded";
   if (queue_.serves_delayed_exchange()) {
-    return log.log(level,
-                   "exchange '{}' in vhost '{}': dropped {} message(s) whose delay was over: {}",
-                   identity.holds_for, identity.vhost, count, why);
+    return log.log(level, "exchange '{}' in vhost '{}': {} {} message(s) whose delay was over: {}",
+                   identity.holds_for, identity.vhost, verb, count, why);
   }
   if (last_cause_.reason == DeathReason::unused) {
-    return log.log(level,
-                   "{}: dropped {} dead letter(s) or copies of them, the last one because {}",
-                   queue_.label(), count, why);
+    return log.log(level, "{}: {} {} dead letter(s) or copies of them, the last one because {}",
+                   queue_.label(), verb, count, why);
   }
-  log.log(
-      level,
-      "{}: dropped {} message(s) instead of dead-lettering them, the last one for reason {}: {}",
-      queue_.label(), count, death_reason_name(last_cause_.reason), why);
+  log.log(level,
+          "{}: {} {} message(s) instead of dead-lettering them, the last one for reason {}: {}",
+          queue_.label(), verb, count, death_reason_name(last_cause_.reason), why);
 }
 
 }  // namespace tarry

@@ -554,7 +554,7 @@ void Flow::close_breakers() {
 
 void Flow::note_halt(std::string_view key) {
   const std::string until =
-      " until an operator redelivers, dead-letters or drops its oldest message";
+      " until an operator redelivers, dead-letters or erases its oldest message";
   warn("has halted " + group_in_log(*settings().group_by, printable(key)) + until,
        "has halted a group" + until);
 }

@@ -185,7 +185,7 @@ void Redriving::conclude() {
   }
   if (superseded_ > 0) {
     notes += " This leaves " + messages_text(superseded_) +
-             " whose job was cancelled or replaced after it had failed. Drop what is left, or "
+             " whose job was cancelled or replaced after it had failed. Erase what is left, or "
              "redrive it with a target to run it all the same.";
   }
   if (dead_again_ > 0) {

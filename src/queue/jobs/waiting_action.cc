@@ -149,7 +149,7 @@ bool WaitingAction::start() {
   if (order_.act == WaitingAct::dead_letter && !queue_.has_dead_letter_exchange()) {
     outcome_.error = PeerError::precondition_failed(
         queue_.label(" has no dead-letter exchange; use tarrymqctl retry_set --dead-letter-queue "
-                     "or x-dead-letter-exchange, or drop the messages"));
+                     "or x-dead-letter-exchange, or erase the messages"));
     return false;
   }
   state_ = State::first_barrier;

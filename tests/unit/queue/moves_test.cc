@@ -61,8 +61,8 @@ TEST_F(Moves, Rule32_TheLastDropsOfABurstAreLoggedToo) {
   const auto logged = [&] {
     std::string counts;
     for (const LogLine& line : recent_log_lines(before, 100, "warning")) {
-      if (const size_t at = line.text.find("dropped "); at != std::string::npos)
-        counts += line.text.substr(at + 8, 2);
+      if (const size_t at = line.text.find(" message(s) instead"); at != std::string::npos)
+        counts += line.text.substr(at - 1, 2);
     }
     return counts;
   };

@@ -87,6 +87,7 @@ Json top_queues(Client& client, const VhostFilter& vhosts, size_t count) {
     row.update({{"vhost", key.first}, {"queue", key.second}});
     for (const char* state : {"failed", "due", "dead", "dropped"})
       row[state] = number_at(row, state);
+    row["held_back"] = row["due"];
     rows.push_back(std::move(row));
   }
   keep_top_queues(rows, count);
@@ -152,8 +153,8 @@ std::vector<std::string> top_lines(const Json& look, std::optional<size_t> width
     columns.insert(columns.begin() + 1, "consumers");
   }
   // A script may count the columns, so only a terminal gets these.
-  for (const auto& [column, before] :
-       {std::pair{"due", "dead"}, std::pair{"planned", "dead"}, std::pair{"dropped", "in/s"}}) {
+  for (const auto& [column, before] : {std::pair{"held_back", "dead"}, std::pair{"planned", "dead"},
+                                       std::pair{"dropped", "in/s"}}) {
     const auto has_some = [key = column](const Json& row) { return number_at(row, key) > 0; };
     if (output_columns() && std::any_of(queues.begin(), queues.end(), has_some))
       columns.insert(std::ranges::find(columns, before), column);

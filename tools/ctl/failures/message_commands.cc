@@ -101,16 +101,16 @@ Json count_causes(Session& session, const VhostFilter& vhosts, Json filter, uint
 void say_due(const Session& session, uint64_t due) {
   if (due == 0) return;
   session.say("an open breaker holds back " + counted(due, "failed message") +
-              " whose delay is over; those are due, and list_messages --state ready shows them");
+              " whose delay is over; list_messages --state ready shows them");
 }
 
 void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions& o, Json rows) {
   uint64_t dropped = 0, due = 0;
   for (Json& row : rows) {
     dropped += number_at(row, "dropped");
-    row.update(
-        {{"waiting", number_at(row, "failed_waiting")}, {"due", number_at(row, "failed_due")}});
-    due += number_at(row, "due");
+    row.update({{"waiting", number_at(row, "failed_waiting")},
+                {"held_back", number_at(row, "failed_due")}});
+    due += number_at(row, "failed_due");
     for (const char* key : {"first_seen", "last_seen"}) row[key] = time_text(row[key]);
   }
   std::vector<std::string> columns{"id",         "queue",     "waiting", "dead",
@@ -119,7 +119,7 @@ void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions
   // A script may count the columns, so it gets this one only if it asks.
   const bool shows_dropped = names_state(o.filter, "dropped") || (dropped > 0 && output_columns());
   if (shows_dropped) columns.insert(std::ranges::find(columns, "first_seen"), "dropped");
-  if (due > 0 && output_columns()) columns.insert(std::ranges::find(columns, "dead"), "due");
+  if (due > 0 && output_columns()) columns.insert(std::ranges::find(columns, "dead"), "held_back");
   print_with_errors(session, rows, columns, !session.quiet);
   say_due(session, due);
   if (dropped > 0 && !shows_dropped)

@@ -44,7 +44,7 @@ constexpr Task kTasks[] = {
     {"Send a delayed message, and move or cancel it",
      "protect '^reminders$' --job-due-by header:eta --job-id-by message-id", "docs/delayed-jobs.md",
      "later, planned, scheduled, reminder, eta, snooze, postpone, lock"},
-    {"Make publishing idempotent by dropping duplicates",
+    {"Make publishing idempotent by discarding duplicates",
      "protect '^orders$' --job-id-by message-id --job-keep first --job-window 10m",
      "docs/deduplication.md",
      "deduplicate, deduplication, dedupe, idempotency, idempotence, unique"},

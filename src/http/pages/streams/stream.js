@@ -26,7 +26,7 @@ export function StreamFigures({ q }) {
         note=${q.stream_messages > 0 ? `offsets ${count(q.first_offset)} to ${count(q.next_offset - 1)}` : `the next offset is ${count(q.next_offset)}`} />
       <${Figure} label="Size" value=${bytes(q.stream_bytes)} note=${q.first_timestamp ? html`the oldest came <${Ago} at=${q.first_timestamp} />` : undefined} />
       <${Figure} label="Largest lag" value=${count(q.reader_lag)} to=${to('readers')}
-        note=${q.messages_overtaken > 0 ? `${count(q.messages_overtaken)} dropped unread` : undefined} />
+        note=${q.messages_overtaken > 0 ? `${count(q.messages_overtaken)} removed unread` : undefined} />
       <${Figure} label="Consumers" value=${count(q.consumers)} to=${to('consumers')} />
     <//>`;
 }
@@ -40,8 +40,8 @@ function PointForm({ close, label, action, danger, send, children }) {
 export async function trim(q) {
   const result = await ask(`Trim ${q.name}`, (close) => html`<${PointForm} close=${close} label="Before" action="Trim" danger
     send=${(before) => post(path`queues/${q.vhost}/${q.name}/trim`, { before })}>The messages before this point will be lost, also for
-    ${' '}readers that have not read them. Only whole segments are dropped, and never the newest, so some may stay.<//>`);
-  if (result) done(`${many(result.message_count, 'message was', 'messages were')} dropped. The stream begins at offset ${count(result.first_offset)}.`);
+    ${' '}readers that have not read them. Only whole segments are erased, and never the newest, so some may stay.<//>`);
+  if (result) done(`${many(result.message_count, 'message was', 'messages were')} erased. The stream begins at offset ${count(result.first_offset)}.`);
 }
 
 export function StreamReaders({ q }) {
@@ -61,7 +61,7 @@ export function StreamReaders({ q }) {
     { key: 'name', label: 'Reader', sort: 'name', cell: (r) => (r.kind === 'queue' ? html`<${QueueLink} vhost=${q.vhost} name=${r.name} /> <${Badge}>fed queue<//>`
       : html`<${Name}>${r.name}<//> <${Badge} kind=${r.connected ? 'good' : ''}>${r.connected ? 'connected' : 'not connected'}<//>`) },
     number('offset', 'Offset', 'The first message that it has not finished'), number('lag', 'Lag', 'Stored messages that it has yet to finish'),
-    number('overtaken', 'Dropped unread', 'Messages that retention dropped before it had read them, since it was last moved'),
+    number('overtaken', 'Removed unread', 'Messages that retention removed before it had read them, since it was last moved'),
     { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
       ${r.kind !== 'queue' && !r.connected && html` <button class="small danger" onClick=${() => forget(r)}>Forget …</button>`}` },
   ];
@@ -76,5 +76,5 @@ export function Feed({ q, stream }) {
   const feed = live.data?.find((r) => r.kind === 'queue' && r.name === q.name);
   return html`<p>Fed from the stream <${QueueLink} vhost=${q.vhost} name=${stream} tab="readers" />${feed
     && `, which has ${many(feed.lag, 'more message')} from offset ${count(feed.offset)} on`}.
-    ${feed?.overtaken > 0 && html` <span class="caution">Retention has dropped ${many(feed.overtaken, 'message')} before they were fed.</span>`}</p>`;
+    ${feed?.overtaken > 0 && html` <span class="caution">Retention has removed ${many(feed.overtaken, 'message')} before they were fed.</span>`}</p>`;
 }

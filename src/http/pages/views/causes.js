@@ -66,7 +66,7 @@ export function Causes({ rows: counted, filter: given }) {
         ${c.queues.length > QUEUES_SHOWN && html`<span>and ${many(c.queues.length - QUEUES_SHOWN, 'more queue')}</span>`}</div>`}` },
     causes.length > 1 && { key: 'share', label: 'Share', wide: true, cell: (c) => html`<div class="share" aria-hidden="true">
       ${states.map((state) => c[state] > 0 && html`<span key=${state} class=${state} style=${{ width: `${100 * c[state] / largest}%` }} />`)}</div>` },
-    ...states.map((state) => ({ key: state, state, label: state[0].toUpperCase() + state.slice(1), num: true,
+    ...states.map((state) => ({ key: state, state, label: state === 'due' ? 'Held back' : state[0].toUpperCase() + state.slice(1), num: true,
       cell: (c) => (c[state] > 0 ? html`<b>${count(c[state])}</b>` : html`<${Count} of=${0} />`) })),
     { key: 'first', label: 'First seen', num: true, cell: (c) => html`<span class="seen"><${Ago} at=${c.first} /></span>` },
     { key: 'last', label: 'Last seen', num: true, cell: (c) => html`<span class="seen"><${Ago} at=${c.last} /></span>` },

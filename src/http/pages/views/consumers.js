@@ -19,7 +19,7 @@ export const CONSUMER_COLUMNS = [
   { key: 'features', label: 'Features', cell: (c) => html`<span class="badges">
       ${c.exclusive && html`<${Badge} title="No other consumer may use this queue">exclusive<//>`}
       ${!c.ack_required && html`<${Badge} title="Messages are removed as soon as they are sent">no ack<//>`}
-      ${c.active === false && html`<${Badge} title="Waiting to become the active consumer">waiting<//>`}</span>` },
+      ${c.active === false && html`<${Badge} title="It gets messages when the active consumer leaves">standby<//>`}</span>` },
   { key: 'prefetch', label: 'Prefetch', sort: 'prefetch_count', num: true, title: '0 means no limit', cell: (c) => html`<${Count} of=${c.prefetch_count} />` },
   { key: 'arguments', label: 'Arguments', wide: true, cell: (c) => html`<span class="name">${Object.entries(c.arguments ?? {}).map(([name, value]) => `${name}=${value_text(value)}`).join(', ')}</span>` },
   { key: 'priority', label: 'Priority', sort: 'priority', num: true, wide: true, cell: (c) => html`<${Count} of=${c.priority} />` },

@@ -24,7 +24,7 @@ export const QUEUE_ARGUMENTS = {
 };
 
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];
-const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention drops whole' };
+const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention removes whole' };
 
 function DeclareQueue({ close, vhost }) {
   const vhosts = useVhosts();

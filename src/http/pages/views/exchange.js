@@ -81,7 +81,7 @@ export function Exchange({ of: [vhost, name] }) {
   const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
   const remove = async () => {
     const used = out.data?.total_count ?? 0;
-    const trash = live.data.type === 'x-delayed-message' ? ` Its delayed messages ${fate_in({ keeps_jobs: live.data.durable })}.${trash_fate(live.data)}` : '';
+    const trash = live.data.type === 'x-delayed-message' ? ` Its planned messages ${fate_in({ keeps_jobs: live.data.durable })}.${trash_fate(live.data)}` : '';
     const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete',
       text: `Its ${many(used, 'binding')} will also be deleted, and publishing to it will fail with 404.${trash} Messages already in queues are kept.` });
     if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);
@@ -99,11 +99,11 @@ export function Exchange({ of: [vhost, name] }) {
         <${Figure} label="Out" value=${rate(x.message_stats?.publish_out_details?.rate ?? 0) + '/s'} />
       <//>
       <${Panel} title="Details"><${Facts} of=${[['Features', html`<${ExchangeFeatures} of=${x} all />`],
-        ['Delayed messages', x.messages_delayed !== undefined && count(x.messages_delayed)], ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
+        ['Planned messages', x.messages_delayed !== undefined && count(x.messages_delayed)], ['Policy', x.policy], ['Arguments', html`<${Table} of=${x.arguments} />`]]} /><//>
       ${is_default ? html`<${Panel}><p>A message published here goes to the queue whose name is its routing key. No binding is needed or possible.</p><//>`
         : html`
       <${Panel} title="Bindings from this exchange"><${Bindings} live=${out} vhost=${vhost} end="destination"
-          none="This exchange has no bindings. Unless it has an alternate exchange, messages published to it are dropped, or returned if they are mandatory." /><//>
+          none="This exchange has no bindings. Unless it has an alternate exchange, messages published to it are lost, or returned if they are mandatory." /><//>
       <${Panel} title="Bindings to this exchange"><${Bindings} live=${into} vhost=${vhost} end="source" none="No other exchange routes to this one." /><//>`}`}
     <//>
     <${RecentChanges} kind="exchange" vhost=${vhost} name=${name} />`;

@@ -20,14 +20,14 @@ function Dropped({ vhost }) {
   const { data } = useLive(query(vhost ? path`queues/${vhost}` : 'queues',
     { page: 1, page_size: 5, sort: 'message_stats.dropped', sort_reverse: true, columns: 'name,vhost,retry_stats.dropped' }), { every: false });
   const queues = (data?.items ?? []).map((q) => ({ ...q, n: Object.values(q.retry_stats?.dropped ?? {}).reduce((a, b) => a + b, 0) })).filter((q) => q.n > 0);
-  return queues.length > 0 && html`<p class="quiet">Dropped since the broker started, whether or not the trash has them:
+  return queues.length > 0 && html`<p class="quiet">Dropped or lost since the broker started:
     ${queues.map((q, i) => html`${i > 0 ? ',' : ''} ${count(q.n)} of <${QueueLink} vhost=${q.vhost} name=${q.name} tab="dead" />`)}.</p>`;
 }
 
 const Lead = ({ failed_waiting, snoozed_waiting, failed_due, dead, dropped }) => html`
   <p class="lead"><a href=${link(['failures'], { state: 'waiting' })}>${many(failed_waiting + snoozed_waiting, 'message waits', 'messages wait')}</a> for a retry,
     and <a href=${link(['failures'], { state: 'dead' })}>${many(dead, 'is dead', 'are dead')}</a>.${snoozed_waiting > 0 && ` Of the waiting ones, ${many(snoozed_waiting, 'is', 'are')} snoozed, which is no failure.`}
-    ${failed_due > 0 && ` An open breaker holds back ${many(failed_due, 'retry that is', 'retries that are')} due.`}
+    ${failed_due > 0 && ` An open breaker holds back ${many(failed_due, 'retry', 'retries')} whose delay is over.`}
     ${dropped > 0 && html` The trash has <a href=${link(['failures'], { state: 'dropped' })}>${many(dropped, 'dropped message')}</a>.`}
     ${' '}Choose a cause to act on its messages.</p>`;
 

@@ -18,7 +18,7 @@ const ACTIONS = {
   retry: { verb: 'Retry', past: 'sent back for another attempt' },
   postpone: { verb: 'Postpone', past: 'postponed', only_waiting: true },
   'dead-letter': { verb: 'Dead-letter', past: 'dead-lettered', only_waiting: true },
-  drop: { verb: 'Drop', past: 'dropped for good', danger: true },
+  drop: { verb: 'Erase', past: 'erased', danger: true },
 };
 
 /** Messages in these states return only by a redrive. */

@@ -22,7 +22,7 @@ function DueNote({ rows = [], filter, vhost }) {
   const due = rows.filter((row) => row.failed_due > 0 && row.id && (!filter.cause || [filter.cause].flat().includes(row.id)));
   const n = due.reduce((sum, row) => sum + row.failed_due, 0);
   const to = link(['failures'], { vhost, queue: filter.queue ?? filter.in_queue, state: 'ready', cause: [...new Set(due.map((row) => row.id))] });
-  return n > 0 && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} due</a>: the delay is over, but an open breaker holds such messages back. They are listed as ready.</p>`;
+  return n > 0 && html`<p class="lead"><a href=${to}>${many(n, 'retry is', 'retries are')} held back</a>: the delay is over, but a breaker is open. They are listed as ready.</p>`;
 }
 
 /** Names the planned jobs and discarded messages that match too, but that a list of failures leaves out. */

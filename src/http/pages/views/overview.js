@@ -48,7 +48,7 @@ function Totals({ overview: o, failures }) {
   return html`
     <${Figures}>
       <${Figure} label="Ready" state="ready" value=${count(ready_in(o.queue_totals, failures?.dead))} to="#/queues?sort=messages_ready&desc=1"
-        note=${failures?.failed_due > 0 ? `${many(failures.failed_due, 'retry is', 'retries are')} due` : undefined} />
+        note=${failures?.failed_due > 0 ? `${many(failures.failed_due, 'retry is', 'retries are')} held back` : undefined} />
       <${Figure} label="Unacked" state="unacked" value=${count(o.queue_totals.messages_unacknowledged)} note="running jobs" to="#/failures?state=unacked" />
       <${Figure} label="Waiting for a retry" state="waiting" value=${count(o.queue_totals.messages_waiting)} to="#/failures?state=waiting"
         note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed` : spread('in', 'failed_waiting')} />
@@ -59,8 +59,8 @@ function Totals({ overview: o, failures }) {
           note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}
       <${Figure} label="Published" value=${per_second('publish')} note=${`${per_second('deliver_get')} delivered`}
         to="#/queues?sort=message_stats.publish_details.rate&desc=1" />
-      ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="dropped"
-          kind="warn" title="Dropped because no binding matched and the message was not mandatory" />`}
+      ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="lost"
+          kind="warn" title="Lost because no binding matched and the message was not mandatory" />`}
     <//>
     <${Tally} of=${['queue', 'consumer', 'connection', 'channel', 'exchange'].map(objects).concat(o.queue_totals.stream_messages > 0 ? [[count(o.queue_totals.stream_messages), 'kept in streams']] : [])} />`;
 }
@@ -122,7 +122,7 @@ function Definitions() {
     try {
       const report = await call('POST', query('definitions', { owner: sure.owner }), text);
       if (!report?.skipped?.length) done(`${chosen.name} was imported.`);
-      else await ask('Imported, with these exceptions and changes', () => html`<ul>${report.skipped.map((line, i) => html`
+      else await ask('Imported, with these omissions and changes', () => html`<ul>${report.skipped.map((line, i) => html`
         <li key=${i} class=${line.includes('can delete messages') ? 'caution' : undefined}>${visible(line)}</li>`)}</ul>`);
     } catch (error) {
       failed(error.message);

@@ -61,7 +61,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
     ${stream ? html`<${StreamFigures} q=${q} />` : html`<${Figures}>
       <${Figure} label="Ready" state="ready" value=${count(ready)} to=${tab_link('messages')}
         note=${ready > 0 && html`${oldest(q.oldest_ready_age_ms)}${q.messages_deliverable < ready && html`<div>${count(q.messages_deliverable)} deliverable now</div>`}
-          ${failures?.failed_due > 0 && html`<div>${many(failures.failed_due, 'retry is', 'retries are')} due</div>`}`} />
+          ${failures?.failed_due > 0 && html`<div>${many(failures.failed_due, 'retry is', 'retries are')} held back</div>`}`} />
       <${Figure} label="Unacked" state="unacked" value=${count(q.messages_unacknowledged)} to=${tab_link('unacked')} note=${oldest(q.oldest_unacked_age_ms)} />
       ${can_have_waiting(q) && html`<${Figure} label="Waiting" title="Their retry delay is running" state="waiting" value=${count(q.messages_waiting)} to=${tab_link('waiting')}
           note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed`
@@ -78,7 +78,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
     ${q.argument_hints?.map((hint) => html`<p key=${hint} class="caution">The ${hint}</p>`)}
     ${!stream && source && html`<${Feed} q=${q} stream=${source} />`}
     ${top && html`<p>Top cause: <${Name} to=${link(['failures'], { queue: name, vhost })}>${top.cause}<//>${' '}
-      <span class="quiet">has ${count(top.failed_waiting)} waiting, ${top.failed_due > 0 && `${count(top.failed_due)} due, `}${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
+      <span class="quiet">has ${count(top.failed_waiting)} waiting, ${top.failed_due > 0 && `${count(top.failed_due)} held back, `}${count(top.dead)} dead${top.dropped > 0 && `, ${count(top.dropped)} dropped`}</span></p>`}
     <${Tally} of=${moves.map(([key, what]) => [per_second(key), what]).concat(failed)} />
     <${RateCharts} id=${`queue ${vhost} ${name}`} live=${live} range=${range} stream=${stream} />
     <${RecentChanges} kind="queue" vhost=${vhost} name=${name} />
@@ -106,7 +106,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
             ? 'over 5m' : duration(q.retry_stats.lag.p99_ms)} (${many(q.retry_stats.lag.count, 'retry', 'retries')})`],
           ['Retries postponed (queue full)', q.retry_stats?.postponed || undefined],
           ...JOB_COUNTERS.map(([key, label]) => [label, q.retry_stats?.[key] > 0 && count(q.retry_stats[key])]),
-          ['Dropped', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
+          ['Dropped or lost', dropped.length > 0 && html`<${Table} of=${Object.fromEntries(dropped)} />`],
         ]} />
       <//>
       <${QueueSettings} vhost=${vhost} name=${name} />

@@ -49,12 +49,12 @@ function Way({ vhost, q, causes }) {
   if (!way && !dropped && causes.some((row) => row.reasons?.error_queue)) return html`<p class="quiet lead">The workers' framework has moved these messages to its own error queue.</p>`;
   const loss = !way ? 'This queue has no dead-letter exchange, so its dead letters are dropped. Name a dead-letter queue in a retry rule or an override to keep them.'
     : targets?.length === 0 ? 'No queue is bound to that exchange with a matching key, so dead letters are dropped. Bind a queue to keep them.'
-      : is_direct && target.error?.status === 404 && `The queue ${visible(targets[0])} does not exist, so dead letters are ${q.dead_letter_queue ? 'held back' : 'dropped'}. Declare it to keep them.`;
+      : is_direct && target.error?.status === 404 && `The queue ${visible(targets[0])} does not exist, so dead letters are ${q.dead_letter_queue ? 'kept in this queue' : 'dropped'}. Declare it to keep them.`;
   return html`
     ${way && html`<p class="quiet lead">Dead letters go${!is_direct && html` through exchange <${ExchangeLink} vhost=${vhost} name=${way.exchange} />
       ${way.key === undefined ? ' with their own key' : html` with key <${Name}>${way.key}<//>`}`}${(targets ?? []).slice(0, 5).map((name, i) => html`${i ? ',' : ' to'} <${QueueLink} vhost=${vhost} name=${name} tab="dead" />`)}.
       ${sent && ` Dead-lettered since the broker started: ${sent}.`}</p>`}
-    ${(loss || dropped) && html`<p class="caution lead">${loss} ${dropped && `Dropped since the broker started: ${dropped}.`}</p>`}`;
+    ${(loss || dropped) && html`<p class="caution lead">${loss} ${dropped && `Dropped or lost since the broker started: ${dropped}.`}</p>`}`;
 }
 
 export function QueueDead({ vhost, name, q, changed }) {

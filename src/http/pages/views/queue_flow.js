@@ -88,7 +88,7 @@ function State({ q, data }) {
     ['Halted groups', groups(data.groups_halted, 'halted')],
     ['Groups behind planned jobs', groups(data.groups_planned, 'planned')],
     ['Open group breakers', groups(data.groups_breaker_open, 'breaker')],
-    ['Keys with exceptions', data.exceptions > 0 && count(data.exceptions)],
+    ['Keys with own settings', data.exceptions > 0 && count(data.exceptions)],
     ['Messages without a key', (effective.group_by ?? effective.breaker_by) && count(data.without_key)],
     ['Unsorted messages', (effective.group_by ?? effective.breaker_by) && count(data.unsorted)],
     ['Failing workers', effective.breaker_failures && count(data.workers_failing)],

@@ -40,7 +40,7 @@ function Exception({ close, at, exception, effective }) {
   };
   return html`
     <${Form} close=${close} action="Apply" send=${send}>
-      <p>An exception holds for this key even while it has no messages. An empty field keeps the value of the other groups.</p>
+      <p>These settings hold for this key even while it has no messages. An empty field keeps the value of the other groups.</p>
       <${Check} label="paused" hint="the group delivers nothing" value=${v.paused} onChange=${(paused) => change({ paused })} />
       <div class="row">
         <${Text} label="Limit" hint="the most unacknowledged deliveries" value=${v.limit} onChange=${(limit) => change({ limit })} placeholder=${effective.group_limit ?? ''} />
@@ -61,7 +61,7 @@ export function QueueGroups({ vhost, name, flow, planned, changed }) {
 
   const change = async (group) => {
     const form = (close) => html`<${Exception} close=${close} at=${address_of(group)} exception=${group.exception} effective=${flow.effective} />`;
-    if (await ask(`Exception for ${group.key}`, form)) { done('The exception was saved.'); reload(); }
+    if (await ask(`Settings of ${group.key}`, form)) { done('The settings were saved.'); reload(); }
   };
   const purge = async (group) => {
     const sure = await confirm({ title: `Purge group ${group.key}?`, action: 'Purge',
@@ -75,7 +75,7 @@ export function QueueGroups({ vhost, name, flow, planned, changed }) {
     { key: 'ready', label: 'Ready', num: true, always: true, cell: (g) => html`<${Count} of=${g.ready} />` },
     { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
     { key: 'waiting', label: planned > 0 ? 'Waiting or planned' : 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
-    { key: 'exception', label: 'Exception', cell: (g) => exception_text(g.exception) },
+    { key: 'exception', label: 'Own settings', cell: (g) => exception_text(g.exception) },
     { key: 'act', label: '', num: true, cell: (g) => html`<span class="acts">
         <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>
         <button class="small danger" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>` },
@@ -91,7 +91,7 @@ export function QueueGroups({ vhost, name, flow, planned, changed }) {
     </div>
     ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}
     <${Loaded} live=${live}>${(data) => (data.length === 0
-      ? html`<${Empty}>${state ? 'No group with messages is in this state.' : 'No message has a key.'} Look up a key to see or change its exception.<//>` : html`
+      ? html`<${Empty}>${state ? 'No group with messages is in this state.' : 'No message has a key.'} Look up a key to see or change its own settings.<//>` : html`
       <${Rows} label="Groups" columns=${columns} rows=${[data].flat()} row_key=${encoded_key} />
       ${data.length === LISTED && html`<p class="quiet">These are the ${LISTED} largest. Look up any other group by its key.</p>`}`)}<//>`;
 }

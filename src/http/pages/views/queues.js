@@ -57,7 +57,7 @@ function Subject({ q, attention, stored }) {
       ${q.state === 'paused' && html` <${Badge} kind="strong">paused<//>`}
       ${q.internal && html` <${Badge} title=${`The waiting and planned messages of ${q.owner}`}>internal<//>`}
       ${stored > 0 && html` <${Badge} kind="dead">stores ${many(stored, 'dead letter')}<//>`}<${QueueFeatures} queue=${q} />
-      <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : q.owner_messages_delayed > 0 ? `${count(q.owner_messages_delayed)} delayed` : is_idle && 'idle'}</span></div>
+      <span class="below">${q.type === 'stream' ? `${count(q.messages_ready)} kept` : q.owner_messages_delayed > 0 ? `${count(q.owner_messages_delayed)} waiting or planned` : is_idle && 'idle'}</span></div>
     ${cause && html`<div class="below one-line name" title=${visible(cause)}>${visible(cause)}</div>`}`;
 }
 

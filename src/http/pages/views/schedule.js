@@ -59,7 +59,7 @@ export const FLOW_KEYS = [
   ['job_due_by', 'Due time from', 'a message waits until the time in this header, such as header:eta'],
   ['job_deadline', 'Deadline', 'a delivery that is not settled within this time is retried', 'duration'],
   ['job_id_by', 'Job id from', 'message-id, correlation-id or header:NAME; a job with an id can be replaced and cancelled'],
-  ['job_keep', 'Job to keep', 'last, the default, replaces a job with the same id; first drops the new one', ['last', 'first']],
+  ['job_keep', 'Job to keep', 'last, the default, replaces a job with the same id; first discards the new one', ['last', 'first']],
   ['job_window', 'Duplicate window', 'with first: an id stays taken for so long after its arrival, at most 24h', 'duration'],
 ];
 

@@ -11,7 +11,7 @@ import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
 import { Chips, Condition } from './message_filter.js';
 
-const words = (name) => name.replaceAll('_', ' ');
+const words = (name) => (name === 'drop' ? 'erase' : name).replaceAll('_', ' ');
 const choices = (names) => [['', 'any'], ...names.split(' ').map((name) => [name, words(name)])];
 const FIELDS = {
   name: { label: 'Name', placeholder: 'the whole name', 'data-filter': true },
