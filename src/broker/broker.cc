@@ -28,6 +28,7 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 namespace {
@@ -57,6 +58,7 @@ class BrokerImpl final : public Broker {
     // Whatever follows from the mark has been handed to the definitions or the logs by now.
     if (is_copy(core_.store)) flush([this] { clear_copy_mark(core_.store); });
     core_.redrives->resume();
+    resume_wipe(core_.store);
     core_.definitions.when_queue_id([] {});  // reserved ahead of the first declaration
     core_.store.on_disk_alarm([this](bool on, const std::string& why) { disk_alarm(on, why); });
     if (core_.store.disk_alarm()) disk_alarm(true, core_.store.disk_alarm_reason());

@@ -12,6 +12,7 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 namespace {
@@ -208,17 +209,18 @@ void Core::queue_ended(QueueHandle& queue) {
   forget_queue(queue);
   failed_jobs.take(queue.id);  // No trash wants them.
   // The queue has posted the closing of its logs, so nothing writes to its files after this task.
-  queue.shard().post([this, id = queue.id, durable = queue.identity.durable] {
+  queue.shard().post([this, id = queue.id, durable = queue.identity.durable,
+                      held = hold_wipe(store, queue.id)] {
     if (!durable) return store.remove_queue_directory(id);
     // On a full disk the tombstone needs the room that the messages take. If the process dies
     // before it is written, the queue comes back without them.
     definitions.if_out_of_room([files = &store, id] { files->remove_queue_directory(id, [] {}); });
-    when_durable([this, id] { remove_stored_queue(id); });
+    when_durable([this, id, held] { remove_stored_queue(id); });
   });
 }
 
 void Core::remove_stored_queue(QueueId id) {
-  store.remove_queue_directory(id, [all = &definitions, id] {
+  store.remove_queue_directory(id, [all = &definitions, id, held = hold_wipe(store, id)] {
     all->write({{}, {definition::tombstone_key(id), StoredTtls::key_of(id)}}, [] {});
   });
 }

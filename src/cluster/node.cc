@@ -344,6 +344,7 @@ void add_leaders_knowledge(const Leader& leader, ClusterMember& member) {
   const FollowerProgress progress = leader.source().progress(
       peer != nullptr ? peer->id : member_id(member.name, in_sync->second));
   member.lag_bytes = progress.lag_bytes;
+  if (!progress.wipe.empty()) member.wipe = progress.wipe;
   member.lag_ms = progress.lag_ms;
   member.copied_bytes = progress.copied_bytes;
   member.bytes_to_copy = progress.bytes_to_copy;
@@ -397,10 +398,12 @@ std::vector<ClusterMember> describe_members(const NodeContext& context, const Cl
         member.trouble = "its disk is nearly full or failing";
     }
     if (leader == nullptr || !leader->serves()) continue;
-    if (name == me)
+    if (name == me) {
       member.connected = true;
-    else
+      member.wipe = leader->source().wipe_state();
+    } else {
       add_leaders_knowledge(*leader, member);
+    }
     // A follower does not keep the time in its key up to date.
     if (member.connected && member.in_sync) {
       const uint64_t lag_ms = std::min(static_cast<uint64_t>(member.lag_ms), own.data_time_ms);

@@ -188,7 +188,9 @@ Fetch JobLog::next_remembered(Position& from, Fetched& out) const {
 /// Whoever replays an ack log ignores all that follows a record's gone event.
 void JobLog::store_end(const Position& position) const {
   Segment* segment = log_.find(position.segment);
-  if (!segment || !log_.writes_events() || segment->is_gone(position.ordinal)) return;
+  if (!segment || segment->is_gone(position.ordinal)) return;
+  segment->make_wipe().ended.set(position.ordinal);
+  if (!log_.writes_events()) return;
   segment->put_gone_event({position.ordinal, 1});
   log_.touch(*segment, true);
 }

@@ -12,6 +12,7 @@
 #include "storage/rocksdb/rocks_stores.h"
 #include "storage/segment/stream_reader.h"
 #include "storage/store_impl.h"
+#include "storage/wipe/wiper.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store_error.h"
@@ -52,6 +53,15 @@ Store::Impl::Impl(StoreOptions o, FileSystem& f, bool is_manual)
                               .each_second = each_second,
                               .manual = manual,
                               .cleaner_pauses = !manual});
+  const auto wipe_rest = [this]() -> std::string {
+    if (bodies->has_failed_unlinks()) return "cannot unlink a body file";
+    return databases.compact ? databases.compact() : "";
+  };
+  wiper = std::make_shared<Wiper>(Wiper::Parts{{files, options.data_dir, *barrier, *pool, remover,
+                                                std::bind_front(&Impl::on_removal_thread, this)},
+                                               wipe_rest,
+                                               backup_running,
+                                               replicator});
 }
 
 Store::Impl::~Impl() = default;
@@ -226,6 +236,12 @@ StoreContext& context_of(Store& store) { return store.impl(); }
 const RocksStores& databases_of(Store& store) { return store.impl().databases; }
 bool is_replicated(Store& store) { return store.impl().changes != nullptr; }
 LeadCheck* lead_check_of(Store& store) { return store.impl().changes.get(); }
+
+void request_wipe(Store& store, uint64_t note) { store.impl().wiper->request(note); }
+void restore_wipe_note(Store& store, uint64_t note) { store.impl().wiper->restore(note); }
+void resume_wipe(Store& store) { store.impl().wiper->resume(); }
+std::shared_ptr<void> hold_wipe(Store& store, QueueId id) { return store.impl().wiper->hold(id); }
+WipeStatus wipe_status(Store& store) { return store.impl().wiper->status(); }
 
 bool is_copy(Store& store) { return store.impl().is_copy; }
 

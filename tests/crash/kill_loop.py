@@ -335,7 +335,7 @@ def start_order_clients(broker, ledger, order, stop, publishers=1, others=()):
     return threads
 
 
-def kill_loop(broker, kills, *flags):
+def kill_loop(broker, kills, *flags, wipes=False):
     kills, seed = parameter("kills", kills), parameter("seed", random.randrange(1 << 24))
     broker.flags = [*flags, *parameter("broker_args", "").split()]
     rnd, ledger, order, trash, ids = random.Random(seed), Ledger(), OrderBook(), TrashBook(), IdBook()
@@ -351,6 +351,7 @@ def kill_loop(broker, kills, *flags):
         order.declare(w)
         trash.declare(w)
         ids.declare(w)
+        w.declare(1, "erased")
     kill = 0
 
     def goes_on():
@@ -365,6 +366,9 @@ def kill_loop(broker, kills, *flags):
                                        others=[trash.work, rescue.work, ids.publish, ids.work])
         trash.stir(broker)
         rescue.stir(lambda method, path, body: broker.api(path, body, method))
+        if wipes:
+            time.sleep(rnd.uniform(0, 0.3))
+            broker.api("queues/%2F/erased/contents?erase=true", method="DELETE")
         time.sleep(rnd.uniform(0.05, parameter("seconds_between", 0.7)))
         kill_it(broker, ledger)
         stop.set()
@@ -414,6 +418,11 @@ def test_many_kills(broker):
 
 def test_with_body_files(broker):
     kill_loop(broker, 15, "--large-message-bytes=270")
+
+
+def test_with_wipes(broker):
+    """Any erasure has the settled messages of all queues wiped, between those that the ledger expects."""
+    kill_loop(broker, 15, wipes=True)
 
 
 @pytest.mark.core

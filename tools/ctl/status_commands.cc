@@ -68,6 +68,10 @@ void status(Session& session) {
     line("Reading", "ALARM: " + overview.value("read_alarm_reason", std::string()));
   if (const auto warning = overview.value("login_warning", std::string()); !warning.empty())
     line("Logins", "WARNING: " + warning);
+  if (const auto wipe = overview.value("wipe", std::string("done")); wipe != "done") {
+    const auto reason = overview.value("wipe_reason", std::string());
+    line("Wipe", reason.empty() ? wipe : wipe + ": " + reason);
+  }
   if (node.empty()) return;
   line("Memory", in_units(number_at(node, "mem_used")) + " of " +
                      in_units(number_at(node, "mem_limit")) +

@@ -41,6 +41,7 @@ struct ClusterMember {
   uint64_t lag_bytes = 0;
   int64_t lag_ms = 0;
   uint64_t copied_bytes = 0, bytes_to_copy = 0;
+  std::string wipe = "unknown";  // whether its files still hold erased messages (storage/wipe.h)
   /// For how long it has been out of sync or without a link, and its copy has not advanced.
   uint64_t stalled_ms = 0;
   /// By how much its time of day is at least ahead of the leader's, or behind it if negative. It is

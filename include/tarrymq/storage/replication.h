@@ -5,6 +5,7 @@
 #include <memory>
 #include <span>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "tarrymq/runtime/bytes.h"
@@ -53,6 +54,7 @@ struct FollowerProgress {
   uint64_t bytes_to_copy = 0;  // an estimate of what the present comparison still has to send
   /// Why the follower cannot store anything, such as a full disk, or "". It goes on by itself.
   std::string trouble;
+  std::string_view wipe = {};  // one of the states in wipe.h
 };
 
 /// How the leader's own disk does the work that clients wait for.
@@ -103,6 +105,8 @@ class ChangeSource {
   /// Returns for how long something has waited while nothing passed, or 0.
   virtual int64_t stalled_ms() const = 0;
   virtual LocalDisk local_disk() const = 0;
+  /// Returns the state of this node, as in wipe.h.
+  virtual std::string_view wipe_state() const { return "unknown"; }
 };
 
 struct ChangeSourceOptions {

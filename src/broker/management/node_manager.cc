@@ -7,6 +7,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/version.h"
 #include "tarrymq/storage/store.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 namespace {
@@ -110,6 +111,9 @@ class NodeManager final : public NodeOperations {
     info.disk_alarm_reason = core_.store.disk_alarm_reason();
     info.login_warning = core_.open_logins.warning();
     info.read_alarm = core_.store.read_alarm();
+    WipeStatus wipe = wipe_status(core_.store);
+    info.wipe = wipe.state;
+    info.wipe_reason = std::move(wipe.reason);
     info.disk_alarm = core_.store.disk_alarm();
     info.memory_alarm = std::ranges::count(core_.connections.alarms(), "memory") > 0;
     std::lock_guard lock(mutex_);

@@ -5,6 +5,7 @@
 #include "broker/management/getting.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/moves/wipe.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
@@ -301,6 +302,7 @@ class QueueManager final : public QueueOperations {
 
   void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
               bool if_empty, Answer<RemovedMessages> answer, bool erase) override {
+    if (erase) answer = after_wipe_is_noted(core_, std::move(answer));
     name = meant_queue(core_.registry, vhost, name);
     if (is_companion_name(name)) {
       return drop_companion(
@@ -328,6 +330,7 @@ class QueueManager final : public QueueOperations {
 
   void purge(const Login& login, std::string vhost, std::string name,
              Answer<RemovedMessages> answer, bool erase) override {
+    if (erase) answer = after_wipe_is_noted(core_, std::move(answer));
     name = meant_queue(core_.registry, vhost, name);
     if (is_internal_queue_name(name))
       return drop_companion(login, vhost, name, false, erase, std::move(answer));

@@ -4,6 +4,7 @@
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/trashes.h"
+#include "broker/moves/wipe.h"
 #include "broker/registry/in_force.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/registry/removal.h"
@@ -11,6 +12,7 @@
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/vhosts.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 namespace {
@@ -63,9 +65,11 @@ class VhostDeletion {
     }
     removal_.commit(lock);
     ShardDesk& desk = *core_.desks[0];
-    for (const auto& handle : std::exchange(removed_queues_, {}))
-      handle->remove(false, false, desk.me(), desk.expect([handle](const QueueReply&) {}), true);
-    if (done) core_.when_durable([answer = std::move(answer_)] { answer({}); });
+    for (const auto& handle : std::exchange(removed_queues_, {})) {
+      const auto ended = [handle, held = hold_wipe(core_.store, handle->id)](const QueueReply&) {};
+      handle->remove(false, false, desk.me(), desk.expect(ended), true);
+    }
+    if (done) wipe_erased(core_, [answer = std::move(answer_)] { answer({}); });
     return done;
   }
 

@@ -2,6 +2,7 @@
 
 #include "broker/audit_port.h"
 #include "broker/moves/trashes.h"
+#include "broker/moves/wipe.h"
 
 namespace tarry {
 
@@ -23,6 +24,7 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
   }
   if (component == BegunDeletions::kComponent)
     return core.trashes->stored_deletions().restore(name, value());
+  if (component == kWipeComponent) return restore_wipe(core, value());
   if (component == StoredTtls::kComponent) return core.ttls.restore(name, value());
   return component == StoredFailedJobs::kComponent && core.failed_jobs.restore(name, value());
 }

@@ -32,6 +32,7 @@
 #include "tarrymq/storage/replication.h"
 #include "tarrymq/storage/store.h"
 #include "tarrymq/storage/store_shard.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 namespace {
@@ -576,7 +577,9 @@ void Recovery::clear_directories() {
   }
   core_.store.remove_unused_bodies(unknown_queues);
   for (uint64_t id : tombstones_) {
-    const auto remove = [&core = core_, id] { core.remove_stored_queue(QueueId{id}); };
+    const auto remove = [&core = core_, id, held = hold_wipe(core_.store, QueueId{id})] {
+      core.remove_stored_queue(QueueId{id});
+    };
     if (!is_replicated(core_.store)) {
       remove();
       continue;

@@ -7,6 +7,7 @@
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry {
 
@@ -32,10 +33,12 @@ void add_holding_queue(Core& core, Vhost& vhost, Exchange& exchange, QueueId id,
 
 void end_internal_queue(Core& core, std::shared_ptr<QueueHandle> queue, bool erase) {
   Shard& home = queue->shard();
-  home.post([&core, queue = std::move(queue), erase] {
+  const std::shared_ptr<void> held = hold_wipe(core.store, queue->id);
+  home.post([&core, queue = std::move(queue), erase, held] {
     ShardDesk* desk = core.desk();
     TARRY_INVARIANT(desk != nullptr);
-    queue->remove(false, false, desk->me(), desk->expect([queue](const QueueReply&) {}), erase);
+    queue->remove(false, false, desk->me(), desk->expect([queue, held](const QueueReply&) {}),
+                  erase);
   });
 }
 

@@ -24,6 +24,7 @@ Json cluster_member_json(const ClusterMember& member) {
               {"copied_bytes", member.copied_bytes},
               {"bytes_to_copy", member.bytes_to_copy},
               {"stalled_ms", member.stalled_ms},
+              {"wipe", member.wipe},
               {"clock_ahead_ms", or_null(member.clock_ahead_ms)},
               {"trouble", member.trouble}};
 }

@@ -18,7 +18,7 @@ bool wants_only_alarms(const Request& request) {
   return query && !query->columns.empty() &&
          std::ranges::all_of(query->columns, [](const std::string& column) {
            return column.ends_with("_alarm") || column.ends_with("_alarm_reason") ||
-                  column == "login_warning";
+                  column == "login_warning" || column.starts_with("wipe");
          });
 }
 
@@ -29,6 +29,8 @@ Json alarms_json(const OverviewInfo& info, const Caller& caller) {
               {"read_alarm", !info.read_alarm.empty()},
               {"read_alarm_reason", info.read_alarm},
               {"memory_alarm", info.memory_alarm},
+              {"wipe", info.wipe},
+              {"wipe_reason", caller.administrator() ? info.wipe_reason : ""},
               {"login_warning", caller.administrator() ? info.login_warning : ""}};
 }
 

@@ -1,4 +1,4 @@
-// Copies a running store (FORMAT.md "Backup") in four steps.
+// Copies a running store (FORMAT.md "Backup") in four steps, once erased messages are wiped.
 //
 // Step 1 occupies the removal thread and the store thread, so that no directory is removed, no
 // definition is written and no space is reclaimed.
@@ -25,6 +25,7 @@
 #include "storage/log/store_context.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/rocksdb/rocks_stores.h"
+#include "storage/wipe/wiper.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/replace_file.h"
@@ -173,10 +174,15 @@ class Backup {
         staging_(data_dir_ + kBackupLinksDirectory),
         target_(files_, directory),
         progress_(progress),
+        cancel_(cancel),
         copier_(files_, cancel) {}
 
   std::string run() {
     if (std::string failure = target_.check(data_dir_); !failure.empty()) return failure;
+    // A wipe waits for the backup that is running.
+    if (std::string failure = store_.backup_running ? "" : store_.wiper->await(cancel_);
+        !failure.empty())
+      return failure;
     if (store_.backup_running.exchange(true)) return "another backup is running";
     store_.pool->closed = true;
     std::string failure = stage();
@@ -356,6 +362,7 @@ class Backup {
   const std::string data_dir_, staging_;
   BackupTarget target_;
   BackupProgress& progress_;
+  const std::atomic<bool>& cancel_;
   BackupCopier copier_;
   std::string fingerprint_;               // of the definitions at the checkpoint
   std::vector<std::string> directories_;  // parents come before their children

@@ -185,6 +185,11 @@ void BodyStore::retry_unlinks() {
     options_.on_remover([this, id] { unlink(id, false); });
 }
 
+bool BodyStore::has_failed_unlinks() {
+  std::lock_guard lock(mutex_);
+  return !failed_unlinks_.empty();
+}
+
 void BodyStore::note_outcome(const std::string& failure) {
   std::lock_guard lock(mutex_);
   failure_ = failure;

@@ -58,6 +58,7 @@ class BodyStore final : public BodyFiles, public std::enable_shared_from_this<Bo
   bool may_be_missing(const StoredBody& body) const;
   /// Tries the failed unlinks again. The barrier calls it once a second.
   void retry_unlinks();
+  bool has_failed_unlinks();
   /// Says why a write has failed in the last seconds, unless a body was completed since. Nobody
   /// repeats such a write, so an older failure says nothing about the disk.
   std::string recent_failure();

@@ -184,6 +184,8 @@ class Barrier {
   void repair_in_journal(std::vector<Repairs::JournalStep> steps);
   /// Has the journal's bytes of a segment written to its files.
   void request_write_back(const SegmentKey& segment);
+  /// Replaces all files of the journal. `done` runs on the barrier's thread when they are gone.
+  void retire_journal(Task done);
   /// Runs `task` after a round that has synced everything, so that it may call install_acks().
   void when_all_synced(Task task);
   /// Makes the journal forget a queue. `removed` runs on the barrier's thread once that is durable.

@@ -38,6 +38,13 @@ void Barrier::request_write_back(const SegmentKey& segment) {
   (void)run([this, segment] { cleaner_.request_write_back(segment); });
 }
 
+void Barrier::retire_journal(Task done) {
+  when_all_synced([this, done = std::move(done)]() mutable {
+    check_journal(journal_.commit());  // The ack logs of removed segments go with this.
+    cleaner_.retire_all(std::move(done));
+  });
+}
+
 bool Barrier::write_to_journal(BarrierLink& link, const std::shared_ptr<SegmentFiles>& files,
                                LogStream& stream) {
   if (!journal_.enabled() || !files->durable || !stream.suits_journal(journal_.sizes().write_bytes))

@@ -61,11 +61,39 @@ uint64_t JournalCleaner::excess_bytes(bool quiet) const {
 bool JournalCleaner::oldest_file_is_due() const {
   // Every start would report a damaged file again, and it can go only after the older ones.
   return std::ranges::any_of(journal_.index().files(), &JournalFile::damaged) ||
-         excess_bytes(false) > 0 || (is_quiet() && excess_bytes(true) > 0);
+         oldest_file_is_unwanted() || excess_bytes(false) > 0 ||
+         (is_quiet() && excess_bytes(true) > 0);
+}
+
+bool JournalCleaner::oldest_file_is_unwanted() const {
+  const auto& files = journal_.index().files();
+  return last_unwanted_ && !files.empty() &&
+         !sequence_precedes(*last_unwanted_, files.front()->name().sequence);
+}
+
+void JournalCleaner::retire_all(Task done) {
+  if (!journal_.enabled() && journal_.index().files().empty()) return done();
+  all_retired_ = std::move(done);
+  last_unwanted_.reset();
+}
+
+void JournalCleaner::begin_or_end_retiring() {
+  const bool ends = last_unwanted_ || journal_.index().files().empty();
+  if (!last_unwanted_) journal_.drop_spares();
+  if (FileError error = ends ? journal_.sync() : journal_.end_file())
+    return warn(std::string(journal_.failed_action()) + " " + journal_.failed_path(), error);
+  if (ends) {
+    last_unwanted_.reset();
+    return std::exchange(all_retired_, {})();
+  }
+  last_unwanted_ = journal_.index().files().back()->name().sequence;
+  // This record says nothing. It begins the next file, so that the sequence numbers go on.
+  journal_.append({.kind = JournalKind::applied});
 }
 
 bool JournalCleaner::has_work() const {
-  if (!journal_.enabled() || lacks_room_ || (requested_.empty() && !oldest_file_is_due()))
+  if (!journal_.enabled() || lacks_room_ ||
+      (requested_.empty() && !all_retired_ && !oldest_file_is_due()))
     return false;
   return !options_.pauses || std::chrono::steady_clock::now() >= paused_until_;
 }
@@ -95,14 +123,31 @@ bool JournalCleaner::find_room_for(const std::vector<SegmentKey>& segments) {
   return to_write <= free_bytes_ / 2 && journal_.take_reserve_for_copies(to_copy);
 }
 
+/// Compaction frees more than a small write takes. It asks again for one that has no room.
+void JournalCleaner::write_back_requested(std::set<std::string>& unsynced_directories) {
+  constexpr size_t kSegmentsAtOnceMax = 32;
+  const size_t count = scarce_ ? 1 : trusts_syncfs_ ? kSegmentsAtOnceMax : kSegmentsSyncedSinglyMax;
+  std::vector<std::shared_ptr<SegmentFiles>> segments;
+  for (uint64_t bytes = 0;
+       !requested_.empty() && segments.size() < count && bytes < kCopyRecordBytes;) {
+    const auto segment = journal_.index().summary(requested_.extract(requested_.begin()).value());
+    if (!segment || !segment->owner || segment->owner->dropped() ||
+        (scarce_ && segment->bytes > std::max<uint64_t>(free_bytes_ / 2, kCopyRecordBytes)))
+      continue;
+    segments.push_back(segment->owner);
+    bytes += segment->bytes;
+  }
+  if (!segments.empty()) write_back(segments, unsynced_directories);
+}
+
 bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_reuse) {
   JournalIndex& index = journal_.index();
   if (!requested_.empty()) {
-    // Compaction frees more than a small write takes. It asks again for one that has no room.
-    const auto segment = index.summary(requested_.extract(requested_.begin()).value());
-    if (segment && segment->owner && !segment->owner->dropped() &&
-        (!scarce_ || segment->bytes <= std::max<uint64_t>(free_bytes_ / 2, kCopyRecordBytes)))
-      write_back({segment->owner}, unsynced_directories);
+    write_back_requested(unsynced_directories);
+    return true;
+  }
+  if (all_retired_ && !oldest_file_is_unwanted()) {
+    begin_or_end_retiring();
     return true;
   }
   if (!oldest_file_is_due()) return false;
@@ -123,7 +168,7 @@ bool JournalCleaner::step(std::set<std::string>& unsynced_directories, bool may_
     pause();
   } else if (!error) {
     buffer_ = {};
-    error = journal_.retire_oldest_file(may_reuse && !scarce_ && !is_quiet());
+    error = journal_.retire_oldest_file(may_reuse && !scarce_ && !is_quiet() && !all_retired_);
   }
   if (error) warn(std::string(journal_.failed_action()) + " " + journal_.failed_path(), error);
   return true;
@@ -143,7 +188,11 @@ void JournalCleaner::move_segments(std::set<std::string>& unsynced_directories) 
     const SegmentKey& key = to_move_.back();
     const auto segment = journal_.index().summary(key);
     if (!segment) continue;
-    if (!segment->small && segment->owner && !segment->owner->dropped()) {
+    const bool has_owner = segment->owner && !segment->owner->dropped();
+    // A reused file has old bytes where the journal has the records.
+    const bool covers_old_bytes =
+        all_retired_ && has_owner && segment->has_records && segment->owner->records().on_disk();
+    if (has_owner && (!segment->small || covers_old_bytes)) {
       large.push_back(segment->owner);
     } else {
       copied += copy_forward(key);

@@ -2,6 +2,7 @@
 
 #include <chrono>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
@@ -30,6 +31,8 @@ class JournalCleaner {
   void each_second();
   /// Moves a segment to its files soon, however little the journal holds of it.
   void request_write_back(const SegmentKey& segment) { requested_.insert(segment); }
+  /// Retires all files that the journal has now, and reuses none of them. Then it runs `done`.
+  void retire_all(Task done);
 
   bool has_work() const;
   /// Does some of the work. Requires that the journal has no pending record, and that everything
@@ -47,6 +50,9 @@ class JournalCleaner {
   uint64_t excess_bytes(bool quiet) const;
   bool is_quiet() const;
   bool oldest_file_is_due() const;
+  bool oldest_file_is_unwanted() const;
+  void begin_or_end_retiring();
+  void write_back_requested(std::set<std::string>& unsynced_directories);
   bool find_room_for(const std::vector<SegmentKey>& segments);
   void move_segments(std::set<std::string>& unsynced_directories);
   [[nodiscard]] FileError write_streams(SegmentFiles& segment,
@@ -69,6 +75,8 @@ class JournalCleaner {
   uint64_t quiet_seconds_ = 0, appended_before_bytes_ = 0;  // before those seconds
   std::vector<SegmentKey> to_move_;  // out of the oldest file
   std::set<SegmentKey> requested_;
+  Task all_retired_;                       // It is set during retire_all().
+  std::optional<uint32_t> last_unwanted_;  // the sequence number of a file
   std::vector<std::byte> buffer_;
   std::chrono::steady_clock::time_point paused_until_{}, next_warning_{};
 };

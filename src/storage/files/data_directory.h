@@ -17,6 +17,7 @@ inline constexpr const char* kBackupLinksDirectory = "/backup-links";
 inline constexpr const char* kIncompleteBackupName = "backup-incomplete";
 inline constexpr const char* kCopyMarkName = "copy";
 inline constexpr const char* kSetAsideDirectory = "/set-aside";
+inline constexpr const char* kOriginalsDirectory = "/originals";
 
 /// Creates and locks a data directory, and makes durable what a crashed process left in the kernel.
 /// `why` is as for Store::open().

@@ -39,6 +39,16 @@ void DirectoryRemover::retry() {
   failed_.clear();
 }
 
+bool DirectoryRemover::has_due() {
+  std::lock_guard lock(mutex_);
+  return !due_.empty();
+}
+
+bool DirectoryRemover::has_failed() {
+  std::lock_guard lock(mutex_);
+  return !failed_.empty();
+}
+
 /// Works in slices, so that a stop or a backup need not wait for all removals, and so that the
 /// barrier gets their journal records a few at a time.
 void DirectoryRemover::run() {

@@ -26,6 +26,8 @@ class DirectoryRemover {
   void remove(std::string path, Task removed);
   /// Tries the failed removals again. The barrier calls it once a second.
   void retry();
+  bool has_due();
+  bool has_failed();
 
  private:
   struct Removal {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <array>
 
+#include "storage/files/data_directory.h"
 #include "tarrymq/storage/replace_file.h"
 
 namespace tarry {
@@ -74,7 +75,7 @@ FileError rename_to_damaged(FileSystem& files, const std::string& path) {
 
 Result<std::string> copy_to_originals(FileSystem& files, const std::string& data_dir,
                                       const std::string& path) {
-  const std::string folder = data_dir + "/originals";
+  const std::string folder = data_dir + kOriginalsDirectory;
   FileError error = files.make_directory(folder);
   if (!error || error == boost::system::errc::file_exists) error = files.sync_directory(data_dir);
   const auto bytes = error ? error : read_whole_file(files, path);

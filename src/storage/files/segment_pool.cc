@@ -21,7 +21,7 @@ std::optional<std::string> SegmentPool::put(const std::string& path) {
   if (closed.load()) return {};
   {
     std::lock_guard lock(mutex_);
-    if (off_ || count_ >= kFilesMax) return {};
+    if (off_ || wiping_ || count_ >= kFilesMax) return {};
     ++count_;
     unused_seconds_ = 0;
   }
@@ -84,7 +84,7 @@ void SegmentPool::prepare(const std::string& name) {
     const FileError error = make_unusable(path_of(name));
     if (!error) {
       std::lock_guard lock(mutex_);
-      if (!off_) {
+      if (!off_ && !wiping_) {
         ready_.push_back(name);
         return;
       }
@@ -187,12 +187,29 @@ void SegmentPool::each_second() {
 FileError SegmentPool::trim_all() {
   std::lock_guard lock(mutex_);
   FileError first;
-  for (const auto& [path, end] : ends_) {
-    const FileError error = cut(path, end.bytes, true);
+  std::erase_if(ends_, [&](const auto& one) {
+    const FileError error = cut(one.first, one.second.bytes, true);
     if (error && !first) first = error;
-  }
-  ends_.clear();
+    return !error;
+  });
   return first;
+}
+
+void SegmentPool::set_wiping(bool wiping) {
+  std::unique_lock lock(mutex_);
+  wiping_ = wiping;
+  if (!wiping) return;
+  const std::vector<std::string> names = std::exchange(ready_, {});
+  count_ -= names.size();
+  lock.unlock();
+  for (const std::string& name : names) unlink_later(path_of(name));
+}
+
+void SegmentPool::unlink_discarded() {
+  std::unique_lock lock(mutex_);
+  const std::vector<std::string> names = std::exchange(discarded_, {});
+  lock.unlock();
+  for (const std::string& name : names) unlink_file(name);
 }
 
 void SegmentPool::set_off(bool off) {

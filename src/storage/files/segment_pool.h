@@ -64,6 +64,10 @@ class SegmentPool {
 
   // -- Any thread
 
+  /// While it is set, the pool has no files, so that no new segment gets old bytes.
+  void set_wiping(bool wiping);
+  /// Unlinks what discard() has taken. Only the thread of `aside` may call it.
+  void unlink_discarded();
   std::optional<uint64_t> end_of(const std::string& path);
   uint64_t bytes_kept_max() const { return kFilesMax * file_bytes_max(); }
   uint64_t taken() const { return taken_.load(std::memory_order_relaxed); }
@@ -97,7 +101,7 @@ class SegmentPool {
   bool unlinking_ = false;  // a task for discarded_ is queued or running
   size_t count_ = 0;  // ready or on the way
   uint64_t unused_seconds_ = 0;
-  bool off_ = false;
+  bool off_ = false, wiping_ = false;
   std::map<std::string, End> ends_;
 };
 

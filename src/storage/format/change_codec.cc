@@ -23,6 +23,18 @@ uint64_t extend_digest(uint64_t digest, ByteSpan bytes) {
                          bytes.size());
 }
 
+std::optional<std::vector<OrdinalRun>> decode_ordinal_runs(ByteSpan payload) {
+  std::vector<OrdinalRun> runs(payload.size() / sizeof(OrdinalRun));
+  std::ranges::copy(payload.first(runs.size() * sizeof(OrdinalRun)),
+                    std::as_writable_bytes(std::span(runs)).begin());
+  uint64_t end = 0;
+  for (const OrdinalRun& run : runs) {
+    if (run.first < end) return {};
+    end = uint64_t{run.first} + run.count;
+  }
+  return end <= UINT32_MAX ? std::optional(std::move(runs)) : std::nullopt;
+}
+
 OwnedChange SegmentHolding::encode(const SegmentKey& key) const {
   const int flags = (extent.sealed ? kHoldsFooter : 0) | (records_rest ? kHoldsRecordsRest : 0) |
                     (acks_rest ? kHoldsAcksRest : 0);

@@ -4,6 +4,7 @@
 #include <optional>
 #include <vector>
 
+#include "storage/format/ack_events.h"
 #include "storage/format/journal_codec.h"
 #include "storage/format/record_codec.h"
 #include "tarrymq/storage/replication.h"
@@ -51,6 +52,10 @@ enum class ChangeKind : uint8_t {
   // The first brings a piece of a segment's next ack log, and the second installs that log.
   stage_acks = 16,
   replace_acks = 17,
+  // Only a follower that has sent `holds_wipe` gets these (WIPE.md "Followers").
+  begin_wipe = 18,
+  wipe_records = 19,
+  end_wipe = 20,
   // These are the entries of a follower's holdings.
   holds_segment = 32,
   holds_body = 33,
@@ -58,6 +63,7 @@ enum class ChangeKind : uint8_t {
   holdings_end = 35,
   answers_fetches = 36,
   replaces_acks = 37,
+  holds_wipe = 38,
 };
 
 /// The head of one entry of a frame. For a body, the queue id is its id and the number its size.
@@ -68,6 +74,7 @@ struct Change {
   static constexpr uint8_t kContinued = 8;  // The next entry has more of the payload.
   static constexpr uint8_t kBodyFiles = 16, kPooled = 32;  // as the leader's segment
   static constexpr uint8_t kKeepOriginal = 64;  // The leader has found damage in this queue.
+  static constexpr uint8_t kPartial = 128;      // The wipe has left something for later.
 
   ChangeKind kind = ChangeKind::write;
   uint8_t flags = 0;
@@ -80,12 +87,19 @@ struct Change {
     return {.kind = kind, .segment = {.queue_id = body.id, .number = body.size}, .offset = offset};
   }
   BodyReference body() const { return {segment.queue_id, segment.number}; }
+  static Change about_wipe(ChangeKind kind, uint64_t note, bool is_complete) {
+    return {.kind = kind, .flags = is_complete ? uint8_t{0} : kPartial, .incarnation = note};
+  }
+  uint64_t wipe_note() const { return incarnation; }
 };
 
 struct OwnedChange {
   Change change;
   std::vector<std::byte> payload = {};
 };
+
+/// Returns nothing unless the runs ascend.
+std::optional<std::vector<OrdinalRun>> decode_ordinal_runs(ByteSpan payload);
 
 /// Continues a CRC-64. Ack logs hold CRC-32C values, so their digest uses another polynomial.
 uint64_t extend_digest(uint64_t digest, ByteSpan bytes);

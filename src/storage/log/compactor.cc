@@ -28,16 +28,6 @@ bool is_emptying(Segment& segment) {
   return segment.gone_count >= std::exchange(segment.gone_at_tick, segment.gone_count) + kEndedMin;
 }
 
-/// Reports whether MessageLog::read_parked() may still read the head of a record that is gone.
-bool batch_needs_gone_records(const Segment& segment) {
-  if (!segment.parked || !segment.parked->needs_heads) return false;
-  const Bitmap& batch = segment.parked->ordinals;
-  for (uint32_t i = 0; (i = batch.find(i, segment.count, true)) < segment.count; ++i) {
-    if (segment.is_gone(i)) return true;
-  }
-  return false;
-}
-
 /// Asks the barrier for the sync if it is needed, and reports whether that is over.
 bool events_are_synced(StoreContext& store, const std::shared_ptr<Compaction>& work) {
   using EventSync = Compaction::EventSync;
@@ -50,13 +40,36 @@ bool events_are_synced(StoreContext& store, const std::shared_ptr<Compaction>& w
   return work->event_sync == EventSync::done;
 }
 
+/// Reports whether the ack log may hold an error text or a history of a record in `work.gone`.
+bool finds_gone_texts(const Compaction& work) {
+  LogStream& acks = work.files->acks();
+  const uint32_t replacements = acks.replacements();
+  const uint64_t end = acks.durable_end();
+  if (end <= kFileHeaderBytes) return false;
+  bool found = false;
+  AckScan scan;
+  scan.on_event = [&](const AckEvent& event, uint64_t) {
+    if (event.error_bytes == 0) return;
+    const uint32_t ordinal = event.first & ~kAttemptsBit;
+    const auto behind = std::ranges::upper_bound(work.gone, ordinal, {}, &OrdinalRun::first);
+    found |= behind != work.gone.begin() && ordinal - (behind - 1)->first < (behind - 1)->count;
+  };
+  scan.is_cancelled = [&found] { return found; };
+  StreamReader reader = acks.snapshot();
+  return !scan.run(reader, end, work.files->seed()) || found || acks.replacements() != replacements;
+}
+
 /// The removal thread calls it. A backup is begun on that thread too, so none begins meanwhile.
 Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
   Replicator* replicator = work.files->durable ? store.replicator : nullptr;
   work.was_being_copied =
       store.backup_running || (replicator != nullptr && !replicator->begin_punch(*work.files));
   if (work.was_being_copied) return uint64_t{0};
-  auto punched = work.punch();
+  if (work.wipes) {
+    work.wipe_error = work.wipe();
+    work.has_gone_texts = finds_gone_texts(work);
+  }
+  auto punched = work.wipes ? Result<uint64_t>(uint64_t{0}) : work.punch();
   if (replicator != nullptr)
     replicator->end_punch(*work.files,
                           punched && *punched > 0 ? work.gone : std::vector<OrdinalRun>());
@@ -64,6 +77,15 @@ Result<uint64_t> punch_unless_copied(StoreContext& store, Compaction& work) {
 }
 
 }  // namespace
+
+bool batch_needs_gone_records(const Segment& segment) {
+  if (!segment.parked || !segment.parked->needs_heads) return false;
+  const Bitmap& batch = segment.parked->ordinals;
+  for (uint32_t i = 0; (i = batch.find(i, segment.count, true)) < segment.count; ++i) {
+    if (segment.is_gone(i)) return true;
+  }
+  return false;
+}
 
 /// Each failure writes a whole history, so histories take several times their size until a rewrite.
 /// The limit falls as the disk fills, so each log gets less when many share the disk.
@@ -115,7 +137,8 @@ bool Compactor::compact_records(Segment& segment) {
   Barrier& barrier = *store.barrier;
   if (segment.compaction) {
     Compaction& begun = *segment.compaction;
-    const bool may_begin = log_.shard.passed(begun.ticket) || barrier.out_of_room();
+    const bool may_begin =
+        log_.shard.passed(begun.ticket) || (barrier.out_of_room() && !begun.wipes);
     if (begun.running || !may_begin || store.backup_running) return true;
     // A repair would take a hole that appears while it reads for damage.
     if (std::ranges::count(log_.readings.pending(), LogReading::Kind::repair, &LogReading::kind) >
@@ -153,14 +176,25 @@ bool Compactor::compact_records(Segment& segment) {
     }
     return alarm || (is_large && quiet_ticks_ < 4 * kRestTicks);
   }
-  auto work = std::make_shared<Compaction>(store.files);
+  make_compaction(segment, segment.gone_runs(0, segment.count));
+  return true;
+}
+
+std::shared_ptr<Compaction> Compactor::make_compaction(Segment& segment,
+                                                       std::vector<OrdinalRun> gone) {
+  auto work = std::make_shared<Compaction>(log_.store().files);
   work->aim_at(segment.files, segment.end);
   work->ticket = log_.shard.ticket();
   work->passed = reader_.delivered_in(segment);
   work->gone_count = segment.gone_count;
-  work->gone = segment.gone_runs(0, segment.count);
-  segment.compaction = std::move(work);
-  return true;
+  work->gone = std::move(gone);
+  return segment.compaction = std::move(work);
+}
+
+std::shared_ptr<Compaction> Compactor::begin_wipe(Segment& segment, std::vector<OrdinalRun> gone) {
+  auto work = make_compaction(segment, std::move(gone));
+  work->wipes = true;
+  return work;
 }
 
 void Compactor::finish_compaction(Compaction& work, const Result<uint64_t>& punched) {
@@ -175,7 +209,7 @@ void Compactor::finish_compaction(Compaction& work, const Result<uint64_t>& punc
     segment->hole_bytes = *punched;
   }
   // Also if it came to nothing: not tried again for the same.
-  if (!again) segment->compacted_gone = work.gone_count;
+  if (!again && !work.wipes) segment->compacted_gone = work.gone_count;
   // Its windows have records where there are holes now, and a walk may go from one into the other.
   reader_.forget(*segment);
   segment->compaction.reset();
@@ -195,24 +229,28 @@ void Compactor::events_handed_over(const Segment& segment) {
   if (!log_.listed_lazy && worth_rewriting(segment, true)) log_.list_lazy();
 }
 
-bool Compactor::compact_acks(Segment& segment) {
+void Compactor::begin_rewrite(Segment& segment) {
   StoreContext& store = log_.store();
-  const bool emptying = is_emptying(segment);
-  if (segment.rewrite && segment.rewrite->running) {
+  segment.rewrite =
+      std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment, store.replicator);
+  segment.rewrite->ticket = log_.shard.ticket();
+  continue_rewrite(segment);
+}
+
+void Compactor::continue_rewrite(Segment& segment) {
+  StoreContext& store = log_.store();
+  if (segment.rewrite->running) {
     const bool ended = segment.rewrite->ended;
     adopt_ack_log(segment, log_.shard);
     if (ended) finish_rewrite(segment);
-    return true;
+    return;
   }
-  if (segment.rewrite) {
     AckRewrite& work = *segment.rewrite;
     if (!log_.shard.passed(work.ticket) ||
         log_.shard.first_awaited_event(*segment.files) < work.old_end)
-      return true;
-    if (store.replicator && !store.replicator->begin_punch(*segment.files)) {
-      segment.rewrite.reset();
-      return true;
-    }
+      return;
+    if (store.replicator && !store.replicator->begin_punch(*segment.files))
+      return segment.rewrite.reset();
     work.running = true;
     store.on_removal_thread([work = segment.rewrite, &store, needed = needed_ack_bytes(segment)] {
       const auto free_bytes = store.files.free_bytes(store.options.data_dir);
@@ -224,6 +262,13 @@ bool Compactor::compact_acks(Segment& segment) {
                                   : barrier.install_acks(*work->staged, work->old_end));
       });
     });
+}
+
+bool Compactor::compact_acks(Segment& segment) {
+  StoreContext& store = log_.store();
+  const bool emptying = is_emptying(segment);
+  if (segment.rewrite) {
+    continue_rewrite(segment);
     return true;
   }
   if (!worth_rewriting(segment, true)) return false;
@@ -235,10 +280,8 @@ bool Compactor::compact_acks(Segment& segment) {
   if (emptying && !store.barrier->alarm().on() && ++segment.rewrite_delays <= kRewriteDelaysMax)
     return true;
   segment.rewrite_delays = 0;
-  segment.rewrite =
-      std::make_shared<AckRewrite>(store.files, store.options.data_dir, segment, store.replicator);
-  segment.rewrite->ticket = log_.shard.ticket();
-  return compact_acks(segment);
+  begin_rewrite(segment);
+  return true;
 }
 
 void Compactor::finish_rewrite(Segment& segment) {

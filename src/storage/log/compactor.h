@@ -4,6 +4,9 @@
 
 namespace tarry {
 
+/// Reports whether MessageLog::read_parked() may still read the head of a record that is gone.
+bool batch_needs_gone_records(const Segment& segment);
+
 /// Decides when a log's segments give disk space back: as holes where records are gone
 /// (segment/compaction.h), and by a shorter ack log (ack_rewrite.h). Other threads do the work.
 class Compactor {
@@ -25,6 +28,13 @@ class Compactor {
   bool compact_records(Segment& segment);
   bool compact_acks(Segment& segment);
 
+  /// Makes the segment's next compaction one that wipes these records. Requires that the segment is
+  /// sealed and written, and has no compaction.
+  std::shared_ptr<Compaction> begin_wipe(Segment& segment, std::vector<OrdinalRun> gone);
+  /// These rewrite an ack log whether or not that saves space.
+  void begin_rewrite(Segment& segment);
+  void continue_rewrite(Segment& segment);
+
  private:
   static constexpr uint64_t kRestTicks = 25;
   static constexpr uint64_t kSmallHistoriesBytes = uint64_t{64} << 10;
@@ -33,6 +43,7 @@ class Compactor {
   bool at_rest() const { return quiet_ticks_ >= kRestTicks; }
   bool worth_compacting(const Segment& segment, bool pressing) const;
   bool may_compact(const Segment& segment) const;
+  std::shared_ptr<Compaction> make_compaction(Segment& segment, std::vector<OrdinalRun> gone);
   void finish_compaction(Compaction& work, const Result<uint64_t>& punched);
   bool worth_rewriting(const Segment& segment, bool at_rest) const;
   void finish_rewrite(Segment& segment);

@@ -75,7 +75,7 @@ class LogContext {
   std::unique_ptr<LogBodies> bodies;  // null until the first large message
   std::unique_ptr<LogWindow> window;  // null until it has had one
   std::vector<Run>* changes = nullptr;  // the owner's list, if it has asked for them
-  LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy;
+  LogListPlace listed_dirty, listed_spillable, listed_sweep, listed_lazy, listed_open;
   bool urgent = false;  // what is unhanded goes at this turn's end
   bool active = false;  // a record was taken or settled since the last tick
   bool waits_for_long_read = false;

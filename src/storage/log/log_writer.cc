@@ -231,8 +231,10 @@ void LogWriter::hand_over_records(Segment& segment, Submission& submission) {
     if (chunk.end_ordinal <= segment.handed_ordinal) continue;
     uint32_t from = segment.handed_offset, bytes = chunk.start + chunk.used - from;
     uint32_t first = segment.handed_ordinal, count = chunk.end_ordinal - first;
-    std::vector<OrdinalRun> dead =
-        segment.gone_runs(first, chunk.end_ordinal, segment.unhanded_origins.view());
+    // Only a start needs the origins of gone records, and it does not read a transient log.
+    const std::span<const uint32_t> origins = segment.unhanded_origins.view();
+    std::vector<OrdinalRun> dead = segment.gone_runs(
+        first, chunk.end_ordinal, origins.first(log_.options.durable ? origins.size() : 0));
     if (chunk.data && log_.is_young(segment)) {
       for (const OrdinalRun& run : std::exchange(dead, {})) segment.put_gone_event(run);
     }

@@ -57,6 +57,7 @@ Result<std::unique_ptr<MessageLog>> MessageLog::open(StoreShard& shard, const Op
     }
     return error;
   }
+  shard.impl().list_open(*log->state_);
   for (const auto& segment : log->state_->segments) {
     if (!segment->found_undelivered.empty()) log->last_noted_segment_ = segment->number;
     log->may_have_urgent_ |= !segment->notes.urgent.empty();

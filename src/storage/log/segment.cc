@@ -16,6 +16,11 @@ Segment::~Segment() {
   if (rewrite) rewrite->cancelled = true;
 }
 
+WipeNotes& Segment::make_wipe() {
+  if (!wipe) wipe = std::make_unique<WipeNotes>();
+  return *wipe;
+}
+
 void CounterMap::erase(OrdinalRun run) { map_.get().erase(run.first, run.count); }
 
 uint32_t CounterMap::get(uint32_t ordinal) const {

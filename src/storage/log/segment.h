@@ -104,6 +104,12 @@ struct FailureNotes {
   }
 };
 
+/// What a wipe has to know about a segment (WIPE.md).
+struct WipeNotes {
+  uint32_t gone_count = 0;  // So many records are wiped.
+  Bitmap ended;             // Their end was stored while they were out.
+};
+
 /// A segment as its shard knows it: what was appended, handed over, delivered and settled. Bitmaps
 /// are made only when something happens out of order.
 struct Segment {
@@ -164,6 +170,7 @@ struct Segment {
   uint32_t compacted_gone = 0;             // how many were gone the last time
   std::shared_ptr<Compaction> compaction;  // under way
   uint64_t hole_bytes = 0;
+  std::unique_ptr<WipeNotes> wipe;  // null until one is needed
 
   // The compaction of the ack log.
   static constexpr uint32_t kAckBytesPerRecord = 96;
@@ -204,6 +211,7 @@ struct Segment {
   /// Forgets the places of records that are gone, and of those whose park events have them.
   void drop_taken_places();
   FailureNotes& make_failures();
+  WipeNotes& make_wipe();
   const ErrorPlaces& attempts() const;
   void set_attempts(uint32_t ordinal, ErrorPlace place);
   void forget_attempts();

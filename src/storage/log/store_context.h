@@ -13,6 +13,8 @@
 
 namespace tarry {
 
+class Wiper;
+
 /// The part of a store that its logs use, on all shards. A backup uses it to hold them still.
 struct StoreContext {
   StoreContext(StoreOptions o, FileSystem& f, bool is_manual)
@@ -40,6 +42,7 @@ struct StoreContext {
   std::shared_ptr<SegmentPool> pool;
   std::unique_ptr<Barrier> barrier;
   Replicator* replicator = nullptr;  // only on a leader
+  std::shared_ptr<Wiper> wiper;
   /// While a backup's names exist no bytes of a file are given back.
   std::atomic<bool> backup_running{false};
   /// Bytes in tail chunks of all shards.

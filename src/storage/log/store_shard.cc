@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "storage/log/log_state.h"
+#include "storage/log/shard_wipe.h"
 #include "storage/log/store_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
 
@@ -67,7 +68,8 @@ StoreShard::Impl::Impl(Store& store, Shard& shard)
         age_due_ = true;  // done at this turn's end, when nothing is lent out
         wake();
       }),
-      lazy_timer_([this] { on_lazy_timer(); }) {
+      lazy_timer_([this] { on_lazy_timer(); }),
+      wipe_(std::make_unique<ShardWipe>(*this)) {
   link_.done = [&shard, alive = alive_](std::vector<std::unique_ptr<Submission>> done) {
     shard.post([alive, done = std::move(done)]() mutable {
       if (*alive) (*alive)->take_back(std::move(done));
@@ -105,6 +107,8 @@ void StoreShard::Impl::when_durable(Task task) {
   wake();
 }
 
+void StoreShard::Impl::list_open(LogContext& log) { wipe_->add(log); }
+
 void StoreShard::Impl::list_dirty(LogContext& log, bool owes) {
   owes_ |= owes;
   if (dirty_.add(log) || log.urgent) wake();
@@ -134,6 +138,7 @@ void StoreShard::Impl::list_resting(LogContext& log) {
 void StoreShard::Impl::forget(LogContext& log) {
   resting_.erase(&log);
   long_reads_.forget(log);
+  wipe_->forget(log);
   for (LogList* list : {&dirty_, &spillable_, &sweep_, &lazy_}) list->remove(log);
 }
 

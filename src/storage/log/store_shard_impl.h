@@ -17,6 +17,7 @@
 namespace tarry {
 
 class LogContext;
+class ShardWipe;
 
 /// Says whether a log is on one of its shard's lists, and where.
 struct LogListPlace {
@@ -64,6 +65,7 @@ class StoreShard::Impl : public TurnHook {
 
   // -- For logs
 
+  void list_open(LogContext& log);
   /// The log has something to write. `owes`: somebody may wait for it.
   void list_dirty(LogContext& log, bool owes);
   /// The log has nothing that owes durability, but memory that could be written out if it is short.
@@ -148,6 +150,7 @@ class StoreShard::Impl : public TurnHook {
   };
   std::deque<Waiter> waiters_;
   Timer age_timer_, lazy_timer_;
+  std::unique_ptr<ShardWipe> wipe_;
 };
 
 }  // namespace tarry

@@ -12,6 +12,7 @@
 #include "storage/replication/loss_mark.h"
 #include "storage/rocksdb/definition_reader.h"
 #include "storage/segment/staged_acks.h"
+#include "storage/wipe/wiper.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry {
@@ -63,6 +64,7 @@ FollowerProgress ChangeLog::progress(const std::string& member) const {
   progress.lag_ms = lag.ms;
   const std::lock_guard lock(mutex_);
   const auto found = members_.find(member);
+  progress.wipe = wipe_state_of(found == members_.end() ? nullptr : &found->second);
   if (found == members_.end()) return progress;
   progress.copied_bytes = found->second.copied_bytes;
   if (found->second.feed != nullptr) found->second.feed->describe(progress);
@@ -366,6 +368,54 @@ void ChangeLog::end_punch(const SegmentFiles& files, const std::vector<OrdinalRu
   segment->holes = gone;
   offer(change_of(ChangeKind::punch, files), std::as_bytes(std::span(gone)), segment->serial);
   (void)send_offered(false);
+}
+
+// -- Wipes
+
+void ChangeLog::expect_wipe(uint64_t note, bool is_done) {
+  const std::lock_guard lock(mutex_);
+  wipe_note_ = note;
+  is_wiped_ = is_done;
+}
+
+std::string_view ChangeLog::wipe_state() const { return parts_.context.wiper->status().state; }
+
+std::string_view ChangeLog::wipe_state_of(const Member* member) const {
+  if (wipe_note_ == 0) return kWipeDone;
+  if (member == nullptr || !member->wipe) return kWipeUnknown;
+  if (member->wipe->wipe_note() != wipe_note_) return kWipePending;
+  return member->wipe->has(Change::kPartial) ? kWipeWaiting : kWipeDone;
+}
+
+bool ChangeLog::follower_needs_wipe() const {
+  const std::lock_guard lock(mutex_);
+  return std::ranges::any_of(members_, [](const auto& named) {
+    return named.second.feed != nullptr && named.second.feed->needs_wipe();
+  });
+}
+
+void ChangeLog::send_to_wiping(const Change& change, ByteSpan payload) {
+  for (auto& [name, member] : members_) {
+    if (member.feed != nullptr) member.feed->send_wipe(change, payload);
+  }
+}
+
+void ChangeLog::begin_wipe() {
+  const std::lock_guard lock(mutex_);
+  send_to_wiping({.kind = ChangeKind::begin_wipe});
+}
+
+void ChangeLog::segment_wiped(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) {
+  const std::lock_guard lock(mutex_);
+  const uint8_t flags = catalog_.damaged_segments.contains(files.key()) ? Change::kKeepOriginal : 0;
+  send_to_wiping(change_of(ChangeKind::wipe_records, files, 0, flags),
+                 std::as_bytes(std::span(gone)));
+}
+
+void ChangeLog::end_wipe(uint64_t note, bool is_complete) {
+  const std::lock_guard lock(mutex_);
+  is_wiped_ = is_complete && note == wipe_note_;
+  send_to_wiping(Change::about_wipe(ChangeKind::end_wipe, note, is_complete));
 }
 
 }  // namespace tarry

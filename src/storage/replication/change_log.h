@@ -85,6 +85,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   void hurry() override;
   int64_t stalled_ms() const override { return gate_.stalled_ms(); }
   LocalDisk local_disk() const override;
+  std::string_view wipe_state() const override;
 
   Mark mark() const override { return gate_.position(); }
   bool led_after(Mark mark) const override { return gate_.passed() > mark; }
@@ -117,6 +118,11 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   void acks_staged(const SegmentFiles& files, uint64_t offset, ByteSpan bytes,
                    bool may_wait) override;
   void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged) override;
+  void expect_wipe(uint64_t note, bool is_done) override;
+  bool follower_needs_wipe() const override;
+  void begin_wipe() override;
+  void segment_wiped(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) override;
+  void end_wipe(uint64_t note, bool is_complete) override;
 
   // -- For the store
 
@@ -156,6 +162,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   struct Member {
     FollowerFeed* feed = nullptr;
     uint64_t copied_bytes = 0;
+    std::optional<Change> wipe = {};  // its last `holds_wipe`
   };
   /// Copies bytes that may be freed before the round ends.
   ByteSpan keep_for_round(ByteSpan bytes);
@@ -165,6 +172,8 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   void catalog_and_offer(const RoundChange& one);
   void offer(const Change& change, ByteSpan payload, uint64_t serial = 0);
   uint64_t send_offered(bool urgent);
+  void send_to_wiping(const Change& change, ByteSpan payload = {});
+  std::string_view wipe_state_of(const Member* member) const;
 
   const Parts parts_;
   const ChangeSourceOptions options_;
@@ -180,6 +189,8 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   ChangeCatalog catalog_;
   std::map<std::string, Member> members_;
   uint64_t offered_bytes_ = 0;
+  uint64_t wipe_note_ = 0;
+  bool is_wiped_ = false;  // This node has nothing left that the note is about.
   uint64_t definitions_position_ = PassGate::kFound, urgent_position_ = 0;
 };
 

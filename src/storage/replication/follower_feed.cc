@@ -40,6 +40,7 @@ void FollowerFeed::end() {
 }
 
 void FollowerFeed::end_comparison() {
+  is_wiping_ = false;
   for (auto& unanswered : std::exchange(fetches_, {})) unanswered.set_value(std::nullopt);
   if (!comparison_) return;
   comparison_->end();
@@ -72,12 +73,17 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
     } else if (entry.kind == ChangeKind::holds_definitions) {
       if (payload.size() != sizeof incoming_.definitions.sums) return kMalformedFollowerFrame;
       std::memcpy(incoming_.definitions.sums.data(), payload.data(), payload.size());
+    } else if (entry.kind == ChangeKind::holds_wipe) {
+      take_wipe(entry);
     } else if (entry.kind == ChangeKind::holdings_end) {
       incoming_.trouble = as_text(payload);
       const std::lock_guard lock(log_.mutex_);
       if (ended_) return {};
       end_comparison();
       trouble_ = incoming_.trouble;
+      // It may get bytes now that the leader has yet to wipe.
+      const std::optional<Change>& wipe = log_.members_[member_].wipe;
+      missed_wipe_ = !log_.is_wiped_ || !wipe || wipe->wipe_note() != log_.wipe_note_;
       writer_.begin(ChangeFrameType::changes, incoming_.comparison);
       comparison_ =
           std::make_shared<Comparison>(log_, member_, writer_, std::exchange(incoming_, {}));
@@ -85,6 +91,30 @@ std::string FollowerFeed::take_holdings(ChangeFrameReader& frame) {
     }
   }
   return frame.malformed() ? kMalformedFollowerFrame : "";
+}
+
+void FollowerFeed::take_wipe(const Change& entry) {
+  const std::lock_guard lock(log_.mutex_);
+  if (ended_) return;
+  knows_wipes_ = true;
+  log_.members_[member_].wipe = entry;
+}
+
+bool FollowerFeed::can_wipe() const {
+  return knows_wipes_ && comparison_ && comparison_->is_live() && !comparison_->has_work();
+}
+
+bool FollowerFeed::needs_wipe() const { return missed_wipe_ && can_wipe(); }
+
+void FollowerFeed::send_wipe(const Change& change, ByteSpan payload) {
+  if (change.kind == ChangeKind::begin_wipe) {
+    missed_wipe_ = true;
+    is_wiping_ = can_wipe();
+  }
+  if (!is_wiping_) return;
+  writer_.add(change, payload);
+  writer_.send();
+  if (change.kind == ChangeKind::end_wipe) missed_wipe_ = is_wiping_ = false;
 }
 
 bool FollowerFeed::is_comparing() const {

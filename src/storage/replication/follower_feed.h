@@ -36,11 +36,17 @@ class FollowerFeed final : public ChangeFeed {
   bool is_comparing() const;
   bool can_fetch() const;
   std::future<FetchedBytes> fetch(const Change& wanted, uint32_t bytes);
+  /// Reports whether the follower has missed a wipe and could take part in one now.
+  bool needs_wipe() const;
+  /// Sends a change of a wipe if the follower has been live since that began.
+  void send_wipe(const Change& change, ByteSpan payload);
   size_t queued_bytes() const { return channel_->queued_bytes(); }
 
  private:
   std::string take_holdings(ChangeFrameReader& frame);
   std::string take_fetched(ChangeFrameReader& frame);
+  void take_wipe(const Change& entry);
+  bool can_wipe() const;
   void end_comparison();
   void thread_main();
 
@@ -57,6 +63,8 @@ class FollowerFeed final : public ChangeFeed {
   std::deque<std::promise<FetchedBytes>> fetches_;
   std::string trouble_;
   bool ended_ = false;
+  bool knows_wipes_ = false;  // Versions before 0.27 do not.
+  bool missed_wipe_ = false, is_wiping_ = false;
   std::condition_variable wake_;
 
   std::thread thread_;

@@ -14,6 +14,7 @@ namespace tarry {
 namespace {
 
 constexpr int64_t kFollowerLazySyncMs = 100, kFollowerRetryMs = 50, kTroubleRetryMs = 2000;
+constexpr int64_t kFollowerWipeStepMs = 10;
 constexpr uint64_t kFollowerUnsyncedBytesMax = uint64_t{8} << 20;
 constexpr size_t kContinuedChangeBytesMax = size_t{2} << 30;
 constexpr int64_t kScrubPauseMs = 25, kScrubStepBytes = int64_t{256} << 10;
@@ -48,6 +49,7 @@ ReplicaStore::ReplicaStore(const StoreOptions& options, FileSystem& files, const
       segments_(*disk_),
       bodies_(*disk_),
       scrub_(*disk_, segments_, bodies_),
+      wipe_(*disk_, segments_),
       next_scrub_pass_(clock.steady_now().plus_ms(kScrubPassMs)) {}
 
 ReplicaStore::~ReplicaStore() {
@@ -210,6 +212,7 @@ void ReplicaStore::begin_comparison(std::string failure) {
   if (definitions_) note(definitions_->begin_comparison(*writer_));
   segments_.begin_comparison(*writer_);
   bodies_.begin_comparison(*writer_);
+  wipe_.begin_comparison(*writer_);
   // A leader of version 0.21 fetches and replaces ack logs only after these two entries.
   writer_->add({.kind = ChangeKind::answers_fetches});
   writer_->add({.kind = ChangeKind::replaces_acks});
@@ -308,6 +311,10 @@ Applied ReplicaStore::apply_whole(const Change& change, ByteSpan payload, const 
     case ChangeKind::remove_segment:
     case ChangeKind::remove_queue:
       return segments_.apply(change, payload, frame);
+    case ChangeKind::begin_wipe:
+    case ChangeKind::wipe_records:
+    case ChangeKind::end_wipe:
+      return wipe_.apply(change, payload);
     case ChangeKind::body:
       return bodies_.write(change, payload);
     case ChangeKind::remove_body:
@@ -424,6 +431,15 @@ void ReplicaStore::scrub(SteadyTime now) {
   status_.damaged = true;
 }
 
+void ReplicaStore::wipe(SteadyTime now) {
+  const std::optional<Change> ended = wipe_.step(now, definitions_ ? &*definitions_ : nullptr);
+  if (!ended || !writer_) return;
+  writer_->begin(ChangeFrameType::holdings, comparison_);
+  writer_->add(*ended);
+  writer_->send();
+  writer_->begin(ChangeFrameType::ack, comparison_);
+}
+
 int64_t ReplicaStore::work() {
   constexpr int64_t kSecondMs = 1000;
   const SteadyTime now = clock_.steady_now();
@@ -436,7 +452,9 @@ int64_t ReplicaStore::work() {
   }
   if (writer_) watch_disk(now);
   if (status_.live) scrub(now);
+  wipe(now);
   if (wants_more) return 1;
+  if (wipe_.has_work()) return kFollowerWipeStepMs;
   return disk_->has_unsynced() || (status_.live && !scrub_.finished()) ? kScrubPauseMs
                                                                        : kSecondMs / 4;
 }

@@ -6,6 +6,7 @@
 
 #include "storage/replication/replica_definitions.h"
 #include "storage/replication/replica_scrub.h"
+#include "storage/replication/replica_wipe.h"
 
 namespace tarry {
 
@@ -48,6 +49,7 @@ class ReplicaStore final : public Replica {
   bool write(SteadyTime now);
   void watch_disk(SteadyTime now);
   void scrub(SteadyTime now);
+  void wipe(SteadyTime now);
 
   const Clock& clock_;
   const std::unique_ptr<FileLock> lock_;
@@ -56,6 +58,7 @@ class ReplicaStore final : public Replica {
   ReplicaBodies bodies_;
   std::optional<ReplicaDefinitions> definitions_;
   ReplicaScrub scrub_;
+  ReplicaWipe wipe_;
 
   std::shared_ptr<ChangeChannel> leader_;
   std::optional<ChangeFrameWriter> writer_;

@@ -97,6 +97,10 @@ std::string ReplicaDefinitions::set_aside(FileSystem& files, const std::string& 
                                std::bind_front(checkpoint_definitions, std::ref(*db_)));
 }
 
+std::function<std::string()> ReplicaDefinitions::compaction() {
+  return [db = db_] { return compact_definitions(db.get()); };
+}
+
 std::string ReplicaDefinitions::write() {
   return comparing_ || !db_ || batch_->Count() == 0 ? "" : commit();
 }

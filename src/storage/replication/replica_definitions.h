@@ -1,5 +1,6 @@
 #pragma once
 
+#include <functional>
 #include <memory>
 #include <string>
 
@@ -33,6 +34,8 @@ class ReplicaDefinitions {
   std::string write();
   /// Copies what is durable to `set-aside/originals`.
   std::string set_aside(FileSystem& files, const std::string& data_dir);
+  /// Returns a call of compact_definitions() that another thread may make.
+  std::function<std::string()> compaction();
   /// Returns the database's last sequence number that is durable.
   uint64_t sequence() const { return sequence_; }
 

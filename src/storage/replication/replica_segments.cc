@@ -35,6 +35,7 @@ void ReplicaSegments::begin_comparison(ChangeFrameWriter& holdings) {
   comparing_ = true;
   for (auto& [key, segment] : segments_) {
     segment.staged.reset();
+    segment.wiped_count = 0;
     const SegmentExtent& extent = segment.extent;
     const SegmentHolding holding{extent,
                                  !extent.sealed && segment.records.size > extent.records_end,
@@ -52,15 +53,9 @@ Applied ReplicaSegments::apply(const Change& change, ByteSpan payload, const Hel
   if (change.kind == ChangeKind::remove_segment)
     return segment != nullptr ? remove(*segment, change) : Applied{};
   if (change.kind == ChangeKind::punch) {
-    Punch wanted{change.incarnation, std::vector<OrdinalRun>(payload.size() / sizeof(OrdinalRun))};
-    std::ranges::copy(payload.first(wanted.gone.size() * sizeof(OrdinalRun)),
-                      std::as_writable_bytes(std::span(wanted.gone)).begin());
-    uint64_t end = 0;
-    for (const OrdinalRun& run : wanted.gone) {
-      const uint64_t previous = std::exchange(end, uint64_t{run.first} + run.count);
-      if (run.first < previous || end > UINT32_MAX) return malformed_change("bad holes");
-    }
-    punches_[change.segment] = std::move(wanted);
+    auto gone = decode_ordinal_runs(payload);
+    if (!gone) return malformed_change("bad holes");
+    punches_[change.segment] = {change.incarnation, std::move(*gone)};
     return {};
   }
   if (change.offset < kFileHeaderBytes || payload.size() > UINT32_MAX - change.offset)

@@ -12,6 +12,8 @@
 
 namespace tarry {
 
+class Compaction;
+
 /// Says why a change could not be applied.
 struct ReplicaProblem {
   bool malformed = false;  // The leader has broken the protocol. Otherwise the disk has failed.
@@ -44,6 +46,7 @@ class ReplicaSegments {
     Stream records, acks;
     std::unique_ptr<StagedAcks> staged;
     uint32_t punches = 0;
+    uint32_t wiped_count = 0;      // of its records, since the last comparison
     uint32_t known_damage_at = 0;  // The leader has been asked for these bytes once.
     bool just_verified = false;
     /// A record ends the extent, and not a skipped range, which a start would cut off.
@@ -56,6 +59,11 @@ class ReplicaSegments {
   /// line.
   std::string load(std::vector<SurveyedSegment> found, std::set<uint64_t> queue_directories);
   std::map<SegmentKey, Segment>& all() { return segments_; }
+  Segment* find(const Change& change);
+  /// Copies the segment to `set-aside` if the change asks for that. Returns "" or an error line.
+  std::string keep_original(Segment& segment, const Change& change);
+  /// Has the removal thread run `work`. Returns false if it has to be tried again later.
+  bool begin_compaction(Segment& segment, const std::shared_ptr<Compaction>& work);
 
   /// Requires a flushed disk, or a follower that takes only removals.
   void begin_comparison(ChangeFrameWriter& holdings);
@@ -82,7 +90,6 @@ class ReplicaSegments {
   std::string take_over(SurveyedSegment& found);
   std::string discard(const SurveyedSegment& found);
   Segment& add(const SegmentKey& key, uint64_t incarnation, bool body_files);
-  Segment* find(const Change& change);
   Applied create(const Change& change, Segment*& created);
   std::string finish_earlier_removals(const SegmentKey& key);
 
@@ -96,10 +103,9 @@ class ReplicaSegments {
   std::string expect_less(Segment& segment, bool ack_log, uint32_t end);
   std::string overwrite(Segment& segment, const Change& change, ByteSpan bytes);
   std::string read(Segment& segment, bool ack_log, uint32_t offset, std::vector<std::byte>& out);
-  std::string keep_original(Segment& segment, const Change& change);
   std::string flush_for(const Stream& stream);
   /// Returns false if it has to be tried again later.
-  bool punch(const SegmentKey& key, Punch& wanted);
+  bool punch(const SegmentKey& key, const Punch& wanted);
   void remove_empty_directories();
 
   ReplicaDisk& disk_;

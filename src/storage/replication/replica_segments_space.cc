@@ -127,26 +127,34 @@ void ReplicaSegments::remove_empty_directories() {
   }
 }
 
-bool ReplicaSegments::punch(const SegmentKey& key, Punch& wanted) {
+bool ReplicaSegments::punch(const SegmentKey& key, const Punch& wanted) {
   const Change change{ChangeKind::punch, 0, key, wanted.incarnation};
   Segment* segment = find(change);
   if (segment == nullptr || !segment->extent.sealed || !segment->files->records().single_part())
     return true;
+  auto work = std::make_shared<Compaction>(disk_.files());
+  work->gone = wanted.gone;
+  return begin_compaction(*segment, work);
+}
+
+bool ReplicaSegments::begin_compaction(Segment& segment, const std::shared_ptr<Compaction>& work) {
   Barrier& barrier = disk_.barrier();
-  if (barrier.journal().index().holds(key, false)) {
-    barrier.request_write_back(key);
+  if (barrier.journal().index().holds(segment.files->key(), false)) {
+    barrier.request_write_back(segment.files->key());
     return false;
   }
-  auto work = std::make_shared<Compaction>(disk_.files());
-  work->aim_at(segment->files, segment->extent.records_end);
+  work->aim_at(segment.files, segment.extent.records_end);
   if (disk_.options().durability == Durability::os) work->sync_events(barrier.journal());
-  work->gone = std::move(wanted.gone);
-  ++segment->punches;
+  ++segment.punches;
   ++*running_punches_;
   disk_.removal_thread().run([work, running = running_punches_] {
-    const auto punched = work->punch();
-    if (std::string failure = tidying_failure(work->path, punched.error()); !failure.empty())
+    if (work->wipes) {
+      work->wipe_error = work->wipe();
+    } else if (const std::string failure = tidying_failure(work->path, work->punch().error());
+               !failure.empty()) {
       log_for("storage")->warn("could not reclaim space: {}", failure);
+    }
+    work->ended = true;
     --*running;
   });
   return true;

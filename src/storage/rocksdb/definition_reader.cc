@@ -37,6 +37,18 @@ std::string checkpoint_definitions(RocksDb& open, const std::string& directory) 
   return status.ok() ? "" : "cannot copy the definitions: " + status.ToString();
 }
 
+std::string compact_definitions(RocksDb* open) {
+  if (open == nullptr) return "the definitions cannot be written at the moment";
+  rocksdb::CompactRangeOptions everything;
+  everything.bottommost_level_compaction = rocksdb::BottommostLevelCompaction::kForce;
+  auto status = open->db->Flush({});
+  if (status.ok()) status = open->db->CompactRange(everything, nullptr, nullptr);
+  // The second of these removes the obsolete files before it returns.
+  if (status.ok()) status = open->db->DisableFileDeletions();
+  if (status.ok()) status = open->db->EnableFileDeletions();
+  return status.ok() ? "" : "cannot compact the definitions: " + status.ToString();
+}
+
 Result<StoredDefinitions, StoreFailure> read_definitions(RocksDb& open, bool keep_all) {
   const std::string& directory = open.db->GetName();
   StoredDefinitions stored;

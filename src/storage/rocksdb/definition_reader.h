@@ -51,6 +51,10 @@ Result<void, StoreFailure> visit_replicated_definitions(
 /// Copies the database to a directory that must not exist yet. Returns "" or an error line.
 std::string checkpoint_definitions(RocksDb& open, const std::string& directory);
 
+/// Rewrites the database, so that no file holds a value that was erased or replaced. It blocks, and
+/// returns "" or an error line. `open` may be null.
+std::string compact_definitions(RocksDb* open);
+
 /// Words the refusal of something that this version does not know. `bytes` is its stored name.
 StoreFailure definitions_of_another_version(const std::string& directory, const std::string& what,
                                             std::string_view bytes);

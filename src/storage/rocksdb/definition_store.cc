@@ -79,6 +79,7 @@ class RocksDefinitions final : public DefinitionStore,
   void close();
   std::string fingerprint();
   std::string checkpoint(const std::string& directory);
+  std::string compact();
   Result<DefinitionList, std::string> snapshot();
   void skip_queue_ids(uint64_t first);
 
@@ -334,6 +335,18 @@ std::string RocksDefinitions::checkpoint(const std::string& directory) {
   return failure;
 }
 
+std::string RocksDefinitions::compact() {
+  std::unique_lock db_lock(db_mutex_);
+  const std::shared_ptr<RocksDb> db = db_;
+  db_lock.unlock();
+  std::string failure = compact_definitions(db.get());
+  if (failure.empty()) return {};
+  // The database has stopped, and the next write opens it again.
+  const std::lock_guard lock(mutex_);
+  want_ids();
+  return failure;
+}
+
 Result<DefinitionList, std::string> RocksDefinitions::snapshot() {
   std::unique_lock db_lock(db_mutex_);
   const std::shared_ptr<RocksDb> db = db_;
@@ -424,6 +437,7 @@ Result<RocksStores, StoreFailure> open_definition_store(const RocksOptions& opti
   stores.begin_writing = [state] { return state->begin_writing(); };
   stores.fingerprint = [state] { return state->fingerprint(); };
   stores.checkpoint = [state](const std::string& to) { return state->checkpoint(to); };
+  stores.compact = [state] { return state->compact(); };
   stores.snapshot = [state] { return state->snapshot(); };
   stores.skip_queue_ids = [state](uint64_t first) { state->skip_queue_ids(first); };
   stores.definitions = {state.get(), [state](DefinitionStore*) { state->close(); }};

@@ -67,6 +67,8 @@ struct RocksStores {
   /// with hard links where the file system has them. On the store thread, or while it waits. "", or
   /// what went wrong.
   std::function<std::string(const std::string& directory)> checkpoint;
+  /// Calls compact_definitions(), on any thread.
+  std::function<std::string()> compact;
   DefinitionSnapshot snapshot;
   /// Gives no queue id below this one. Call it before begin_writing().
   std::function<void(uint64_t)> skip_queue_ids;

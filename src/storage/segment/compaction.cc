@@ -96,20 +96,31 @@ void Compaction::sync_events(Journal& journal) {
   event_sync = EventSync::done;
 }
 
+uint32_t Compaction::count_of_gone() const {
+  uint32_t count = 0;
+  for (const OrdinalRun& run : gone) count += run.count;
+  return count;
+}
+
+Result<std::vector<std::byte>> Compaction::read_index(File& file) {
+  const auto size = file.size();
+  if (!size) return size.error();
+  std::vector<std::byte> footer(*size > end ? *size - end : 0);
+  if (const auto read = file.pread(footer, end); !read) return read.error();
+  const auto head = check_record(footer, files->seed());
+  lacks_footer = !head || head->kind != RecordKind::footer;
+  if (lacks_footer) return std::vector<std::byte>();
+  return std::vector(footer.begin() + kHeadBytes, footer.begin() + head->length - kTrailerBytes);
+}
+
 Result<uint64_t> Compaction::punch() {
   if (event_sync_error) return event_sync_error;
   auto file = store_files.open(path, FileSystem::Open::write);
   if (!file) return file.error();
-  auto size = (*file)->size();
-  if (!size) return size.error();
-  std::vector<std::byte> footer(*size > end ? *size - end : 0);
-  auto read = (*file)->pread(footer, end);
-  if (!read) return read.error();
-  lacks_footer = footer.size() < kHeadBytes + kTrailerBytes || !check_record(footer, files->seed());
+  const auto index = read_index(**file);
+  if (!index) return index.error();
   if (lacks_footer) return uint64_t{0};
-  const ByteSpan index =
-      ByteSpan(footer).subspan(kHeadBytes, footer.size() - kHeadBytes - kTrailerBytes);
-  const std::vector<DeadRange> ranges = dead_ranges(index, gone, passed);
+  const std::vector<DeadRange> ranges = dead_ranges(*index, gone, passed);
   const uint64_t block_bytes = std::max<uint64_t>((*file)->block_bytes(), kHoleBlockBytes);
   uint64_t bytes = 0;
   gone = std::vector<OrdinalRun>();

@@ -14,8 +14,8 @@ namespace tarry {
 
 class Journal;
 
-/// Gives back the disk space of a sealed segment's gone records. The shard makes it, the store's
-/// thread runs it once, and then it goes back to the shard.
+/// Gives back the disk space of a sealed segment's gone records, or wipes them. The shard makes it,
+/// the store's thread runs it once, and then it goes back to the shard.
 class Compaction {
  public:
   static constexpr uint64_t kWorthBytes = 16u << 10;  // less is not given back
@@ -27,6 +27,9 @@ class Compaction {
   void sync_events(Journal& journal);
   /// Bytes given back; 0 if it was not worth it. Store's thread.
   Result<uint64_t> punch();
+  /// Overwrites all of `gone` instead (record_wipe.cc). It does nothing if it sets `lacks_footer`.
+  [[nodiscard]] FileError wipe();
+  uint32_t count_of_gone() const;
 
   FileSystem& store_files;
   std::shared_ptr<SegmentFiles> files;
@@ -44,6 +47,16 @@ class Compaction {
   std::vector<OrdinalRun> gone;         // ascending; punch() leaves those that hold a block
   uint32_t passed = UINT32_MAX;  // The cursor is at this ordinal, and must not meet a hole.
   uint32_t gone_count = 0;       // of the segment, also from `passed` on
+
+  bool wipes = false;
+  uint32_t ended_count = 0;     // of the records that were still out, although their end is stored
+  bool has_gone_texts = false;  // in the ack log
+  FileError wipe_error;
+  std::atomic<bool> ended = false;  // Only a follower sets it.
+
+ private:
+  /// Sets `lacks_footer` if the file has no index.
+  Result<std::vector<std::byte>> read_index(File& file);
 };
 
 }  // namespace tarry

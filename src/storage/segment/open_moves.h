@@ -1,8 +1,10 @@
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <utility>
+#include <vector>
 
 #include "tarrymq/runtime/run_map.h"
 #include "tarrymq/storage/record.h"
@@ -27,6 +29,17 @@ class OpenMoves {
     const uint64_t number = origin.ordinal + *distance;
     distances_.erase(segment_of(origin), origin.ordinal);
     return Position{static_cast<uint32_t>(number >> 32), static_cast<uint32_t>(number), 0};
+  }
+  /// Returns the records of one segment, in ascending order.
+  std::vector<uint32_t> ordinals_in(uint32_t segment) const {
+    std::vector<uint32_t> ordinals;
+    for (const auto& node : distances_.nodes()) {
+      if ((node.first + node.value) >> 32 != segment) continue;
+      for (uint64_t i = node.first; i < node.end; ++i)
+        ordinals.push_back(static_cast<uint32_t>(i + node.value));
+    }
+    std::ranges::sort(ordinals);
+    return ordinals;
   }
 
  private:

@@ -79,6 +79,17 @@ class Replicator {
                            bool may_wait) = 0;
   /// If the log was installed, the barrier's thread calls it between two rounds.
   virtual void end_rewrite(const StagedAcks& staged, bool installed, bool old_log_was_damaged) = 0;
+
+  // -- Wipes (WIPE.md "Followers")
+
+  /// Names the latest erasure, and says whether this node has wiped it.
+  virtual void expect_wipe(uint64_t note, bool is_done) = 0;
+  /// Reports whether a follower has missed a wipe and could take part in one now.
+  virtual bool follower_needs_wipe() const = 0;
+  virtual void begin_wipe() = 0;
+  /// Requires that the events about `gone` have passed.
+  virtual void segment_wiped(const SegmentFiles& files, const std::vector<OrdinalRun>& gone) = 0;
+  virtual void end_wipe(uint64_t note, bool is_complete) = 0;
 };
 
 }  // namespace tarry

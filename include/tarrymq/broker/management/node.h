@@ -43,6 +43,7 @@ struct OverviewInfo {
   bool disk_alarm = false, memory_alarm = false;
   std::string disk_alarm_reason;
   std::string read_alarm;     // the file that cannot be read and the cause; "" if there is none
+  std::string wipe, wipe_reason;  // as in WipeStatus
   std::string login_warning;  // It is "" unless a well-known password works from other machines.
   std::vector<ListenerInfo> listeners;
   NodeFacts facts;
