@@ -13,7 +13,7 @@ from typing import Any
 
 import pika
 import pytest
-from ctl_rig import NOT_FOUND, REFUSED, USAGE, Rig, Terminal, contains
+from ctl_rig import NOT_FOUND, REFUSED, USAGE, WELL, Rig, Terminal, contains
 from harness import cases, check, until
 
 pytestmark = pytest.mark.clients
@@ -124,13 +124,16 @@ def an_action_says_which_letters_a_named_queue_only_holds(shop: Shop) -> None:
     shop.fail("order-6", "bad input", dies=True, queue="pay2")
     shop.expect(waiting=3, dead=2)
     for action in "retry_messages", "drop_messages":
-        out, _ = shop.run(action, "--queue", "dead")
-        contains(out, "No message is taken. This leaves 1 dead letter that 'dead' holds", "--stored-in")
-    contains(shop.run("postpone_messages", "--queue", "dead", "--for", "1h")[0], "takes no dead letters")
+        contains(shop.run(action, "--queue", "dead", status=REFUSED)[1], "1 dead letter that 'dead' holds",
+                 "--stored-in")
+    contains(shop.run("postpone_messages", "--queue", "dead", "--for", "1h", status=REFUSED)[0],
+             "No message is taken. This leaves 1 dead letter")
+    shop.run("drop_messages", "--queue", "pay", status=REFUSED)
     shop.expect(waiting=3, dead=2)
     either = shop.api("POST", "messages/%2F/drop", {"filter": {"in_queue": "pay"}, "dry_run": True})
     check(either["matched"] == {"waiting": 3, "dead": 2} and either["left_stored"] == 0, either)
-    contains(shop.run("drop_messages", "--queue", "pay")[0], "This leaves 1 dead letter", "dropped 4 messages")
+    own = shop.api("POST", "messages/%2F/drop", {"filter": {"queue": "pay"}})
+    check((own["affected"], own["left_stored"]) == (4, 1) and "This leaves 1 dead letter" in own["summary"], own)
     shop.expect(waiting=0, dead=1)
     check(shop.names("list_messages", "--queue", "pay") == ["order-6"], "what is left")
     shop.api("POST", "messages/%2F/retry", {"filter": {"in_queue": "pay"}})
@@ -159,7 +162,7 @@ def a_message_is_found_and_shown(shop: Shop) -> None:
 
 def actions_take_ids_a_filter_or_all(shop: Shop) -> None:
     for action in ACTIONS:
-        out, _ = shop.run(*action, "--all", "--dry-run")
+        out, _ = shop.run(*action, "--all", "--dry-run", status=REFUSED if "--for" in action else WELL)
         check(out.startswith("3 ") and "nothing was changed" in out, out)
     shop.expect(waiting=3, dead=1)
     due = shop.one("order-1")["due_at"]
@@ -197,7 +200,7 @@ def a_mistake_never_widens_an_action(shop: Shop) -> None:
 
 def a_question_covers_only_what_it_counted(shop: Shop) -> None:
     with Terminal(shop, "drop_messages", "--all") as terminal:
-        terminal.expect("This will drop 4 messages in vhost '/'. Continue? [y/N] ")
+        terminal.expect("This will erase 4 messages in vhost '/'. Continue? [y/N] ")
         shop.fail("order-6", "first", "later")
         terminal.type("y\n")
         terminal.finish()
@@ -265,9 +268,9 @@ def the_trash_is_taken_only_by_its_state_or_an_id(shop: Shop) -> None:
     shop.drop("sms-1", "sms-2", "sms-3")
     shop.run("drop_messages", "--all")
     for line in ("list_messages", "export_messages", "export_messages --format csv", "retry_messages --queue sms",
-                 "drop_messages --all", "drop_messages --state any", "redrive sms"):
+                 "drop_messages --all", "redrive sms"):
         contains(shop.run(*line.split())[1], "the trash has 3 such messages")
-    for line, question in (("drop_messages --state dropped", "drop 3 messages"), ("delete_vhost /", "3 in the trash"),
+    for line, question in (("drop_messages --state dropped", "erase 3 messages"), ("delete_vhost /", "3 in the trash"),
                            ("delete_queue sms --erase", "3 messages in the trash"),
                            ("redrive sms --state dropped", "3 messages from the trash")):
         with Terminal(shop, *line.split()) as terminal:

@@ -76,7 +76,7 @@ def test_an_id_is_valid_only_in_its_cluster(rigs: list[Rig]) -> None:
         contains(west.run(*words, theirs, status=USAGE)[1], "belongs to 'east'")
     west.run("delayed_drop", "pay", "--filter", json.dumps({"id": [theirs]}), status=USAGE)
     west.run("drop_messages", "@mq@west", status=USAGE)
-    contains(west.run("drop_messages", ours)[0], "dropped 1 message")
+    contains(west.run("drop_messages", ours)[0], "erased 1 message")
 
     west.api("PUT", "cluster-name", {"name": "east"})
     east.run("publish", "pay", "for ann@example.org")

@@ -86,7 +86,7 @@ def actions_on_many_things_count_and_ask(rig: Rig) -> None:
         "delete_queue -p v jobs spare": "delete 2 queues in vhost 'v' with 5 messages and 0 consumers",
         "delete_vhost v": "delete vhost 'v' with 2 queues and 5 messages, and close 2 connections",
         "delete_user app": "delete user 'app' and close 2 connections",
-        "delayed_drop -p v jobs --all -f json": "drop 2 waiting messages of queue 'jobs' in vhost 'v'",
+        "delayed_drop -p v jobs --all -f json": "erase 2 waiting messages of queue 'jobs' in vhost 'v'",
         'delayed_redeliver -p v jobs --filter {"error":"x"}':
             "redeliver the matches among 2 waiting messages of queue 'jobs' in vhost 'v'",
         "redrive -p v jobs --target spare --header n --value 1":

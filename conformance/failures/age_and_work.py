@@ -123,7 +123,7 @@ def test_an_unacknowledged_message_names_its_holder(rig: Rig) -> None:
         assert rig.api("GET", "messages?queue=held&state=ready" + query)["matched"]["ready"] == count
     contains(rig.run("list_messages", "--queue", "held", "--state", "unacked")[0], "worker-7", "basic.get")
     contains(rig.run("show_message", consumed["id"])[0], "worker-7", "delivered_at")
-    contains(rig.run("--yes", "drop_messages", "--state", "unacked", status=REFUSED)[1], "no action takes")
+    contains(rig.run("--yes", "drop_messages", "--state", "unacked", status=REFUSED)[1], "only an erasure takes")
     assert rig.api("POST", "messages/%2F/drop", {"filter": {"id": got["id"]}})["affected"] == 0
 
 

@@ -130,7 +130,7 @@ def test_every_key_of_the_filter_selects_the_same_for_a_list_and_an_action(shop)
 def test_a_mistake_never_widens_an_action(shop):
     for path, body in [("drop", {"filter": terms}) for terms in (
             {"eror": "x"}, {"error": ""}, {"error": None}, {"cause": []}, {"id": []}, {"queue": ""}, {}, "x", None,
-            {"state": "ready"}, {"age_min": 30}, {"error": {"like": "x"}}, {"error": " "},
+            {"state": "unacked"}, {"age_min": 30}, {"error": {"like": "x"}}, {"error": " "},
             {"failed_after": int(time.time())})] + [
             ("drop", {"all": True, "dry_run": None}),
             ("drop", {}), ("drop", {"filtr": {"error": "x"}, "all": True}), ("drop", {"all": True, "dryrun": True}),

@@ -121,7 +121,8 @@ def test_j28_a_retry_leaves_what_was_cancelled_or_replaced(broker: Broker, state
     assert client.next(Confirm).ok
     broker.kill()
     rig = Rig(broker.start())
-    contains("".join(rig.run("retry_messages", "--queue", "q", "--state", state, "--wait")), "This leaves 3 messages")
+    contains(rig.run("retry_messages", "--queue", "q", "--state", state, "--wait", status=REFUSED)[1],
+             "This leaves 3 messages")
     assert (stored(broker, "q", "ready"), stored(broker, "q", state)) == ([0, 4], [1, 2, 3])
     source = ["dead"] if state == "dead" else ["q", "--state", "dropped"]
     rig.run("redrive", *source, "--target", "q", "--wait")

@@ -103,9 +103,9 @@ def test_an_action_takes_them_only_by_state_or_id(broker):
     drop(broker.start(), "q", range(5))
     await_trash(broker, "q", 5)
     for action in ("retry", "drop"):
-        for body in ({"all": True}, {"filter": {"queue": "q"}}, {"filter": {"state": "any"}},
-                     {"filter": {"reason": "delivery_limit"}}):
+        for body in ({"all": True}, {"filter": {"queue": "q"}}, {"filter": {"reason": "delivery_limit"}}):
             assert act(broker, action, **body)["affected"] == 0
+        assert broker.request("POST", "/api/messages/%2F/" + action, {"filter": {"state": "any"}}).status == 400
     broker.api("queues/%2F/q/contents", method="DELETE")
     assert broker.api("messages")["items"] == []
     page = broker.api("messages?state=dropped&limit=3")

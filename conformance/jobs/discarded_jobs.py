@@ -79,8 +79,8 @@ def test_what_a_user_asked_for_is_kept_and_wakes_nobody(broker, arguments, reaso
     items = broker.start().api("messages?state=dropped")["items"]
     assert [(one["state"], one["reason"], one["payload"]) for one in items] == [("discarded", reason, "7")]
     assert alarms(broker) == [] and figures(broker, "q")["trash_messages"] == broker.api("failures")["dropped"] == 0
-    assert bring_back(broker, "q")["affected"] == 0
-    assert "--state discarded" in Rig(broker).run("retry_messages", "--state", "dropped")[1]
+    assert "--state discarded" in Rig(broker).run("retry_messages", "--state", "dropped", status=REFUSED)[1]
+    assert "--state discarded" in Rig(broker).run("retry_messages", "--state", "dropped_only")[1]
     assert broker.api("messages/%2F/drop", {"filter": {"state": "discarded"}})["affected"] == 1
     assert stored(broker, "q", "any") == []
 
@@ -140,7 +140,7 @@ def test_an_undo_leaves_the_jobs_that_the_new_queue_has_replaced_or_cancelled(br
     client.sync()
     send(broker, "q", [10], {"id": "job0"})
     restart()
-    Rig(broker).run(*undo_in(errors))
+    assert "This leaves 2 messages" in Rig(broker).run(*undo_in(errors), status=REFUSED)[1]
     assert (stored(broker, "q", "ready"), stored(broker, "q", "discarded")) == ([2, 10], [0, 1])
 
 

@@ -101,7 +101,7 @@ def test_j5_a_time_that_cannot_be_read_halts_its_job_and_needs_action(rig: Rig) 
     assert found.keys() == {*mistaken, "reminders"} and {one["level"] for one in found.values()} == {"action"}
     rig.publish("reminders", "mended", in_ms(HOUR_MS), message_id="mended")
     rig.expect("reminders", messages_halted=1, messages_planned=1)
-    assert rig.act("retry", {"queue": "reminders"}) == rig.act("retry", {"state": "any"}) == 0
+    assert rig.act("retry", {"queue": "reminders"}) == rig.act("retry", {"state": "waiting"}) == 0
     assert "forced" in shell(rig.broker, example("due-unreadable"))
     until(lambda: rig.channel.basic_get("reminders")[2] == b"forced", "the operator has sent the job")
 
@@ -253,7 +253,9 @@ def test_j7_only_its_id_or_state_selects_it(rig: Rig) -> None:
     assert page["matched"].items() >= {"waiting": 1, "planned": 3, "ready": 0}.items()
     assert [page["items"][0][key] for key in ("state", "cause", "failed_at")] == ["planned", None, None]
     assert rig.listed("state=planned&cursor=" + page["next"]).keys() == {"c"}
-    assert rig.act("postpone", {"state": "any"}, delay="2h") == 1
+    unclear = {"filter": {"state": "any"}, "delay": "2h"}
+    assert rig.broker.request("POST", "/api/messages/%2F/postpone", unclear).status == 400
+    assert rig.act("postpone", {"queue": "q"}, delay="2h") == 1
     assert rig.api("messages/%2F/retry", {"all": True})["affected"] == 1
     rig.take("q", "failed", first=False)
     for selection in ({"all": True}, {"filter": {"body": "a"}}):

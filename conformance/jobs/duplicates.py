@@ -5,7 +5,7 @@ Run it with `tools/test conformance/jobs/duplicates.py`.
 import struct
 
 import pytest
-from ctl_rig import Rig
+from ctl_rig import REFUSED, Rig
 from harness import until
 from harness.client import Client
 from harness.shims import faulty_disk, set_fault
@@ -53,7 +53,8 @@ def test_a_confirmed_duplicate_survives_a_kill_and_runs_only_by_name(broker, arg
     items = sorted(broker.api("messages?state=discarded")["items"], key=lambda one: one["payload"])
     assert [(one["reason"], one["payload"].strip()) for one in items] == [("duplicate", "2"), ("duplicate", "3")]
     assert not [one for one in levels(broker) if one[0] in ("dropped", "lost", "losing")]
-    assert "the reason duplicate" in Rig(broker).run("retry_messages", "--state", "discarded", "--wait")[0]
+    out, _ = Rig(broker).run("retry_messages", "--state", "discarded", "--wait", status=REFUSED)
+    assert "the reason duplicate" in out
     other = {"target": "elsewhere", "filter": {"state": "discarded"}, "dry_run": True}
     Client(broker.amqp).declare(1, "elsewhere")
     assert broker.api("queues/%2F/q/redrive", other)["matched"] == 0

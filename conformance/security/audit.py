@@ -155,7 +155,7 @@ def test_actions_on_messages_are_counted(broker: Broker) -> None:
     redrive = broker.api("queues/%2F/q/redrive", {"target": "other", "rate": 0.001})["id"]
     broker.api(f"redrives/{redrive}", None, "DELETE")
     assert [text.partition("; to undo that, run: ")[0] for text in texts(broker, kind="queue", name="q")[1:]] == [
-        "imported 2 messages to wait for a retry", "dropped 2 messages", "imported 2 messages to wait for a retry",
+        "imported 2 messages to wait for a retry", "erased 2 messages", "imported 2 messages to wait for a retry",
         "purged 2 messages that waited for a retry or a delay", "got 2 messages without putting them back in place",
         "started a redrive of 4 messages", "cancelled a redrive"]
     assert "private" not in json.dumps(entries(broker))
@@ -173,7 +173,7 @@ def test_an_action_across_queues_shows_in_the_history_of_each(broker: Broker) ->
         broker.api("messages/%2F/drop", order)
     drops = entries(broker, kind="queue", action="drop")
     assert [(entry["name"], entry["text"], entry["new"]) for entry in drops] == [
-        ("a", "dropped 1 message", order), ("b", "dropped 2 messages", order)]
+        ("a", "erased 1 message", order), ("b", "erased 2 messages", order)]
 
 
 def test_a_request_that_has_ended_leaves_no_intent_behind(broker: Broker) -> None:

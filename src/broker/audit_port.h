@@ -9,6 +9,8 @@
 
 namespace tarry {
 
+struct Erased;
+
 struct QueueEntry;
 
 /// Says how long a queue or an exchange is meant to exist, from the shortest to the longest.
@@ -51,6 +53,8 @@ class AuditPort {
   /// intents. Withdraw one after the note, or when nothing was changed.
   virtual uint64_t intend(const Login& login, const ObjectChange& change) = 0;
   virtual void withdraw(uint64_t intent) = 0;
+  /// Hides what the entries about queues tell of erased messages, in their filters and texts.
+  virtual void forget(const Erased& erased) = 0;
   /// Takes a stored entry at the start.
   virtual void restore(std::string key, const std::string& json) = 0;
   /// Turns all intents into entries, hands the entries that are only in memory to the store, and

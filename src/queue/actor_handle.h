@@ -92,6 +92,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void search(SearchQuery query, std::function<void(SearchResult)> done) override {
     tell<&AwakeQueue::search>(std::move(query), std::move(done));
   }
+  void erase(EraseOrder order, std::function<void(EraseOutcome)> done) override {
+    tell<&AwakeQueue::erase>(std::move(order), std::move(done));
+  }
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) override {
     tell<&AwakeQueue::list_groups>(std::move(query), std::move(done));
   }

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "queue/jobs/cause_count.h"
+#include "queue/jobs/erasing.h"
 #include "queue/jobs/group_jobs.h"
 #include "queue/jobs/message_search.h"
 #include "queue/jobs/redriving.h"
@@ -302,6 +303,13 @@ void AwakeQueue::count_causes(std::function<void(CauseCensus)> done) {
 void AwakeQueue::search(SearchQuery query, std::function<void(SearchResult)> done) {
   if (queue_.gone()) return done(gone_answer<SearchResult>(queue_));
   start_search(parts(), std::move(query), std::move(done));
+}
+
+void AwakeQueue::erase(EraseOrder order, std::function<void(EraseOutcome)> done) {
+  if (queue_.gone()) return done(gone_answer<EraseOutcome>(queue_));
+  start_erasing(
+      parts(), [this]() -> Withdrawals& { return made_withdrawals(); }, std::move(order),
+      std::move(done));
 }
 
 void AwakeQueue::list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) {

@@ -14,7 +14,7 @@
 #include "queue/queue_parts.h"
 #include "queue/ready/backlog.h"
 #include "queue/stream/queue_need.h"
-#include "tarrymq/queue/failures.h"
+#include "tarrymq/queue/erasure.h"
 #include "tarrymq/runtime/shared_value.h"
 
 namespace tarry {
@@ -132,6 +132,7 @@ class AwakeQueue {
   void park_given(std::span<const GivenMessage> messages, std::function<void(WaitingOutcome)> done);
   void count_causes(std::function<void(CauseCensus)> done);
   void search(SearchQuery query, std::function<void(SearchResult)> done);
+  void erase(EraseOrder order, std::function<void(EraseOutcome)> done);
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   void purge_group(std::string key, std::function<void(GroupAnswer)> done);
   void close_breakers();

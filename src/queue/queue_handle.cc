@@ -2,7 +2,7 @@
 #include "tarrymq/queue/queue_handle.h"
 
 #include "queue/core/queue_context.h"
-#include "tarrymq/queue/failures.h"
+#include "tarrymq/queue/erasure.h"
 #include "tarrymq/queue/stream_page.h"
 
 namespace tarry {
@@ -25,6 +25,7 @@ Answer wrong_type(const QueueIdentity& identity) {
 void QueueHandle::list_waiting(WaitingQuery, std::function<void(WaitingPage)> done) { done({}); }
 void QueueHandle::count_causes(std::function<void(CauseCensus)> done) { done({}); }
 void QueueHandle::search(SearchQuery, std::function<void(SearchResult)> done) { done({}); }
+void QueueHandle::erase(EraseOrder, std::function<void(EraseOutcome)> done) { done({}); }
 
 void QueueHandle::act_on_waiting(WaitingOrder, std::function<void(WaitingOutcome)> done) {
   done(wrong_type<WaitingOutcome>(identity));

@@ -73,6 +73,17 @@ class LineKeeper final : public spdlog::sinks::base_sink<std::mutex> {
       }
     }
   }
+  void shorten(std::string_view vhost, const std::function<bool(std::string_view)>& is_meant) {
+    std::lock_guard lock(mutex_);
+    for (Kept& kept : kept_) {
+      if (!kept.privacy || kept.privacy->brief.empty() || kept.privacy->readers.vhost != vhost ||
+          !is_meant(kept.privacy->readers.queue))
+        continue;
+      text_bytes_ -= kept.text_bytes();
+      kept.line.text = kept.privacy->brief;
+      text_bytes_ += kept.text_bytes();
+    }
+  }
   uint64_t last() const { return last_.load(std::memory_order_relaxed); }
 
  protected:
@@ -284,6 +295,11 @@ void log_private(std::string_view category, LogLevel level, std::string_view tex
 }
 
 void close_private_lines(std::string_view vhost) { logs().keeper->close(vhost); }
+
+void shorten_private_lines(std::string_view vhost,
+                           const std::function<bool(std::string_view queue)>& is_meant) {
+  logs().keeper->shorten(vhost, is_meant);
+}
 
 std::vector<LogLine> recent_log_lines(uint64_t after, size_t count, std::string_view level,
                                       const std::function<bool(const LogReaders&)>& is_among) {

@@ -16,6 +16,7 @@
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/amqp/route.h"
+#include "tarrymq/queue/message_filter.h"
 #include "tarrymq/queue/queue_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
@@ -25,6 +26,12 @@
 #include "tarrymq/storage/store_shard.h"
 
 namespace tarry::test {
+
+inline MessageFilter by_ids(const std::vector<std::string>& ids) {
+  FilterTerms terms;
+  for (const std::string& id : ids) terms.emplace_back("id", id);
+  return *MessageFilter::parse(terms);
+}
 
 /// A directory that is gone after the test.
 class TemporaryDirectory {

@@ -254,8 +254,9 @@ std::string delayed_plan(Session& session, const std::string& vhost, const Delay
     if (known && count == 0) return "";
     messages = known ? counted(count, "waiting message") : "the waiting messages";
   }
-  return o.action + (o.has_filter() ? " the matches among " : " ") + messages + " of queue '" +
-         o.queue + "' in vhost '" + vhost + "'";
+  return (o.action == "drop" ? "erase" : o.action) +
+         (o.has_filter() ? " the matches among " : " ") + messages + " of queue '" + o.queue +
+         "' in vhost '" + vhost + "'";
 }
 
 void act_on_delayed(Session& session, const std::string& vhost, const DelayedOptions& o) {
@@ -309,7 +310,7 @@ void add_delayed(CLI::App& app, Session& session) {
        {std::tuple{"delayed_redeliver", "redeliver",
                    "Makes waiting messages ready for delivery now"},
         std::tuple{"delayed_dead_letter", "dead-letter", "Dead-letters waiting messages now"},
-        std::tuple{"delayed_drop", "drop", "Discards waiting messages"}}) {
+        std::tuple{"delayed_drop", "drop", "Erases waiting messages for good"}}) {
     CLI::App* act =
         add_command_in_vhost(app, session, kRetryGroup, name, help,
                              [=, &session, action = std::string(action)](const std::string& vhost) {

@@ -118,7 +118,6 @@ struct RedriveRequest {
   MessageFilter filter;
   bool reset_budget = true;
   bool dry_run = false;
-  bool discard = false;  // drop the matches; the answer comes at the end, as for a dry run
   std::optional<ReplayRange>
       replay{};  // Only a stream takes it, and replays everything without it.
 };

@@ -7,6 +7,7 @@
 #include <unordered_map>
 #include <vector>
 
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/records.h"
 #include "tarrymq/monitor/incident.h"
 #include "tarrymq/runtime/fair_share.h"
@@ -35,6 +36,8 @@ class IncidentBook {
   void add(Incident incident);
   /// Leaves a deleted vhost's incidents to administrators, because another vhost may get its name.
   void hide_vhost(const std::string& vhost, uint64_t time_of_day_ms);
+  /// Removes the causes and the texts that tell of erased messages.
+  RewrittenIncidents forget(const Erased& erased);
   /// Adds what has to be written. Incidents of which only the counts have changed need `all`.
   void take_changes(Records& changes, bool all);
 

@@ -6,6 +6,7 @@
 
 #include "tarrymq/broker/alert_settings.h"
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/monitor/history.h"
 #include "tarrymq/monitor/incident_book.h"
 #include "tarrymq/monitor/watch_book.h"
@@ -33,6 +34,7 @@ struct Monitor {
   IncidentBook incidents{settings.incidents_max, settings.incident_quiet_ms};
   /// Tells the recorder, if there is one. A copy may outlive the monitor.
   std::function<void(const std::string&)> vhost_deleted{};
+  ErasureHelp erasure_help{};          // The recorder gives it, and the same holds.
   std::mutex notification_mutex{};     // guards what follows
   std::string notification_problem{};  // why incidents cannot be published, or ""
 };

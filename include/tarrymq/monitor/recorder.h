@@ -42,6 +42,10 @@ class Recorder {
   void see(const IncidentBook::Survey& survey, const Concern& concern);
   void publish_alerts(bool of_queues);
   void save();
+  /// It first waits for `survey`, which may have counted the erased messages.
+  void rewrite_incidents(const std::shared_ptr<const Erased>& erased,
+                         const std::function<void(RewrittenIncidents)>& done,
+                         const std::weak_ptr<void>& survey);
 
   Monitor& monitor_;
   RecordOperations* const records_;  // Without them, it only samples.

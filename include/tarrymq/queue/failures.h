@@ -106,7 +106,8 @@ struct SearchQuery {
   uint32_t payload_bytes = 0;  // how much of each body
   /// The search ends without a result once this is true. The queue's shard calls it.
   std::function<bool()> cancelled{};
-  std::optional<WaitingAct> act{};  // Only the dead letters that this action takes are matches.
+  /// With it, the counts leave out what this action spares, and have `unacked` apart from `ready`.
+  std::optional<WaitingAct> act{};
   /// The filter's `queue` also matches what that queue holds. FailureOperations sees to that.
   bool or_held = false;
 };
@@ -118,8 +119,9 @@ struct MatchCounts {
   uint64_t unacked = 0;  // They count as ready, unless the filter names their state.
   uint64_t discarded = 0;
 
-  /// Returns how many an action takes.
-  uint64_t taken() const { return waiting + planned + dead + dropped + discarded; }
+  uint64_t sum() const { return waiting + planned + dead + dropped + discarded + ready + unacked; }
+  uint64_t& of(MessageState state);
+  MatchCounts& operator+=(const MatchCounts& more);
 };
 
 struct SearchResult {
@@ -130,6 +132,7 @@ struct SearchResult {
   RedriveTargets origins;  // of the dead letters that were counted
   std::optional<PeerError> error;
   FaultsLeft left{};
+  Spared spared{};
 };
 
 }  // namespace tarry

@@ -57,8 +57,7 @@ struct LetterReader {
 /// A message matches if it meets every condition that is set, and any one value of a list.
 /// Instants are in broker time.
 struct MessageFilter {
-  /// `ready` includes `unacked` and `moving`. `dropped` alone allows `discarded`, but does not name
-  /// it.
+  /// Those that it names. `ready` includes `unacked` and `moving`, and none stands for all.
   std::vector<MessageState> states{};
   std::vector<MessageId> ids{};        // in ascending order
   std::vector<std::string> cause_ids{};
@@ -70,7 +69,8 @@ struct MessageFilter {
   std::optional<uint64_t> count_min{}, count_max{};    // attempts that have failed
   std::optional<uint64_t> failed_before_ms{}, failed_after_ms{}, due_before_ms{}, due_after_ms{};
   std::optional<bool> halted{};
-  bool any_state = false;  // It allows the last three states, which `states` has only by name.
+  bool any_state = false;     // It allows every state, and names none.
+  bool dropped_only = false;  // Otherwise `dropped` alone also allows `discarded`.
   std::shared_ptr<const LetterReader> reader{};  // It has no term, so it is not stored.
 
   bool allows(MessageState state) const;

@@ -20,6 +20,8 @@ namespace tarry {
 class Shard;
 enum class DeadLetterResult : uint8_t;
 struct CauseCensus;
+struct EraseOrder;
+struct EraseOutcome;
 struct GivenMessage;
 struct RedriveEvents;
 struct RedriveOrder;
@@ -141,6 +143,8 @@ class QueueHandle {
   // failures.h describes the arguments of these two. They change nothing.
   virtual void count_causes(std::function<void(CauseCensus)> done);
   virtual void search(SearchQuery query, std::function<void(SearchResult)> done);
+  /// erasure.h describes the arguments.
+  virtual void erase(EraseOrder order, std::function<void(EraseOutcome)> done);
 
   // flow.h describes the arguments of these three.
   virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);

@@ -45,8 +45,7 @@ struct RedriveOrder {
   bool reset_budget = true;           // false: the counter of its last delivery goes along
   bool dry_run = false;               // find, and move nothing
   std::optional<RedrivePlan> plan{};  // found before a restart: go on
-  bool discard = false;               // drop the matches instead of moving them
-  ReplayRange replay{};               // of a stream, which refuses to discard
+  ReplayRange replay{};               // of a stream
 };
 
 /// Written by the queue's shard, read anywhere.
@@ -70,6 +69,9 @@ struct FaultsLeft {
 /// Queues by name, and how many would go there.
 using RedriveTargets = std::map<std::string, uint64_t>;
 inline constexpr size_t kRedriveTargetsMax = 100;  // further names are left out
+inline void count_target(RedriveTargets& targets, const std::string& queue) {
+  if (targets.size() < kRedriveTargetsMax || targets.contains(queue)) ++targets[queue];
+}
 
 /// Called on the queue's shard.
 struct RedriveEvents {

@@ -30,6 +30,7 @@ struct StreamPage {
   uint64_t next_offset = 0;  // where the next page begins
   bool at_end = false;
   std::optional<PeerError> error;
+  uint64_t large_bodies = 0;  // as in Spared
 };
 
 }  // namespace tarry

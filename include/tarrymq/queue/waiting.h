@@ -80,20 +80,27 @@ enum class WaitingAct : uint8_t {
   postpone,
   dead_letter,
   drop,
+  erase,   // a drop in every state, which is never ordered for the waiting messages alone
   retime,  // the queue's own: its message-ttl has changed (retry-spec 26)
   tidy,    // the queue's own: entries of messages that recovery found on their way out
 };
 
 struct WaitingOrder {
   WaitingAct act = WaitingAct::redeliver;
-  std::vector<std::string> ids{};  // these; else
-  std::optional<MessageFilter>
-      filter{};  // ... those that match, of what waits at the call; else all of that
+  /// Without it, the order is for all that waits at the call. Its ids may also be WaitingIds.
+  std::optional<MessageFilter> filter{};
   std::optional<double> rate{};  // redeliver: at most this many a second come due early
   bool reset_budget = false;     // redeliver: the counter starts from 0 again
   uint32_t delay_ms = 0;         // postpone: none of them is due before this has passed
   bool purges = false;           // it also takes the planned messages that it does not name
   bool to_trash = false;         // drop: they end as in a purge of their queue
+};
+
+/// Counts the messages that a filter selects or may select, but that an action passes over.
+struct Spared {
+  uint64_t halted = 0, duplicates = 0;  // A retry takes them only if its filter names them.
+  uint64_t letters_out = 0;             // dead letters that a consumer holds
+  uint64_t large_bodies = 0;  // They meet all conditions but one on the body, which is in a file.
 };
 
 /// Answered once what was done is durable. What a crash leaves undone before that still waits.
@@ -104,6 +111,7 @@ struct WaitingOutcome {
   std::optional<PeerError> error{};
   uint64_t kept = 0;  // of the affected ones, about how many the trash keeps
   uint64_t removed_ms = 0;  // for undo_command()
+  Spared spared{};
 };
 
 /// A message that waited elsewhere and goes on waiting here (a move from another broker's wait

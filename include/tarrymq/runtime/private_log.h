@@ -29,6 +29,9 @@ void log_private(std::string_view category, LogLevel level, std::string_view tex
                  LogPrivacy privacy);
 /// Keeps the lines so far from the users of a later vhost with this name.
 void close_private_lines(std::string_view vhost);
+/// Replaces the recent lines about these queues with their brief forms. `is_meant` must not log.
+void shorten_private_lines(std::string_view vhost,
+                           const std::function<bool(std::string_view queue)>& is_meant);
 /// Returns what one user may see of recent_log_lines().
 std::vector<LogLine> recent_log_lines(uint64_t after, size_t count, std::string_view level,
                                       const std::function<bool(const LogReaders&)>& is_among);

@@ -9,6 +9,7 @@
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/broker/management/failures.h"
 #include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/printable.h"
@@ -93,6 +94,25 @@ void hide_message_content(json& entry) {
       if (value->contains(field)) (*value)[field] = kHiddenSecret;
     }
   }
+}
+
+/// Returns true if an entry about a queue has a filter or a group's key that tells of erased
+/// messages.
+bool tells_of(const json& entry, const Erased& erased) {
+  const std::string text = audit_field(entry, "text");
+  const size_t group_at = text.find(" of the group '");
+  bool tells = group_at != std::string::npos && erased.tells("group", text.substr(group_at));
+  for (const char* side : {"old", "new"}) {
+    const json value = entry.value(side, json());
+    tells |= erased.tells("value", audit_field(value, "truncated"));
+    if (!value.contains("filter") || !value["filter"].is_object()) continue;
+    for (const auto& term : value["filter"].items()) {
+      // A single value iterates over itself.
+      for (const json& one : term.value())
+        tells |= erased.tells(term.key(), one.is_string() ? one.get<std::string>() : one.dump());
+    }
+  }
+  return tells;
 }
 
 /// The log shows each user what the record does. A queue's entry is whole only for its readers.
@@ -218,6 +238,7 @@ class AuditManager final : public AuditOperations, public AuditPort {
   }
   std::vector<json> list(const AuditQuery& query) override;
   Stored note(const Login* login, const ObjectChange& change) override;
+  void forget(const Erased& erased) override;
   void restore(std::string key, const std::string& text) override;
   void flush() override {
     gather_deleted_vhosts();
@@ -356,6 +377,33 @@ void AuditManager::forget(uint64_t intent) {
     }
   }
   for (const auto& [vhost, item] : shown) erase(vhost, *item);
+}
+
+void AuditManager::forget(const Erased& erased) {
+  std::vector<Item> items;
+  std::unique_lock lock(mutex_);
+  if (const auto lanes = lanes_.find(erased.vhost); lanes != lanes_.end()) {
+    for (const Lane& lane : lanes->second) {
+      for (const auto& [id, item] : lane.items) items.push_back(item);
+    }
+  }
+  lock.unlock();
+  for (const Item& item : items) {
+    if (item->kind != "queue" || !erased.may_read(item->name)) continue;
+    json entry = json::parse(item->text);
+    if (!tells_of(entry, erased)) continue;
+    hide_message_content(entry);
+    const auto hidden = std::make_shared<AuditItem>(entry, item->key, entry.dump());
+    const std::unique_lock again(mutex_);
+    const auto lanes = lanes_.find(erased.vhost);
+    if (lanes == lanes_.end() || !lanes->second.at(item->lane).items.contains(item->id)) continue;
+    // The new entry has the same key, so the store only overwrites the old one.
+    hidden->intent = item->intent;
+    hidden->is_stored = std::exchange(item->is_stored, false);
+    erase(erased.vhost, *item);
+    keep(unstored_[hidden->id] = hidden, erased.vhost);
+  }
+  write();
 }
 
 void AuditManager::erase(const std::string& vhost, const AuditItem& item) {

@@ -23,6 +23,16 @@ bool reads_every_queue(const Vhost& vhost, const Login& login) {
   return rights && (rights->info.read == ".*" || rights->info.read == "^.*$");
 }
 
+/// A queue asks for each message, so the result takes no lock.
+std::function<bool(std::string_view)> read_test(const Vhost& vhost, const Login& login) {
+  if (reads_every_queue(vhost, login)) return [](std::string_view) { return true; };
+  const Rights* rights = find_in(vhost.rights, login.user);
+  return [vhost = vhost.name, token = login.token,
+          pattern = rights ? rights->read : Pattern()](std::string_view name) {
+    return token ? token->allows("read", vhost, name) : pattern.matches(name);
+  };
+}
+
 using Holders = std::vector<std::shared_ptr<QueueHandle>>;
 
 /// Searches the holders from the last one on, so a letter on its way to a trash is not missed.
@@ -132,13 +142,15 @@ std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login&
   const auto reader = std::make_shared<LetterReader>();
   reader->user = login.user;
   reader->subject = subject_of(login.token.get());
-  const Rights* rights = find_in(found->rights, login.user);
-  // A queue asks for each message, so this takes no lock.
-  reader->may_read = [vhost, token = login.token,
-                      pattern = rights ? rights->read : Pattern()](std::string_view name) {
-    return token ? token->allows("read", vhost, name) : pattern.matches(name);
-  };
+  reader->may_read = read_test(*found, login);
   return reader;
+}
+
+std::function<bool(std::string_view)> queue_reader(const Core& core, const Login& login,
+                                                   const std::string& vhost) {
+  const std::shared_lock lock(core.registry.mutex);
+  if (const auto found = core.registry.find_vhost(vhost)) return read_test(*found, login);
+  return [](std::string_view) { return false; };
 }
 
 void check_all_letters(Core& core, const Login& login, const std::string& vhost,

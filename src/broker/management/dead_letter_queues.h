@@ -39,6 +39,10 @@ std::shared_ptr<const LetterReader> letter_reader(const Core& core, const Login&
                                                   const std::string& vhost,
                                                   const std::string& queue);
 
+/// Returns a function that says, without a lock, whether the user may read a queue of this name.
+std::function<bool(std::string_view)> queue_reader(const Core& core, const Login& login,
+                                                   const std::string& vhost);
+
 /// Guards an operation that takes a queue's messages without a filter. It fails if the queue holds
 /// a dead letter that the user may not read, or with `with_trash` if its trash does. It answers at
 /// once or on the first shard.

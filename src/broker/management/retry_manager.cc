@@ -127,9 +127,6 @@ Result<void, PeerError> check_replay(Core& core, const Login& login, const Queue
     if (!request.replay) return {};
     return bad_request(queue + " is not a stream; use a redrive to move its dead letters");
   }
-  if (request.discard)
-    return bad_request(queue +
-                       " is a stream, so its messages cannot be discarded; trim it instead");
   const ReplayRange& replay = request.replay ? *request.replay : request.replay.emplace();
   if (!replay.exchange)
     return replay.routing_key ? bad_request("'routing_key' needs 'exchange'")
@@ -165,7 +162,7 @@ Result<std::shared_ptr<QueueHandle>, PeerError> redrive_source(Core& core,
     return bad_request("a redrive takes no planned messages; retry them to send them now");
   const auto kind = trash_of(filter);
   if (!kind || queue->identity.type == QueueType::stream) return queue;
-  if (filter.states.size() > 1 && filter.ids.empty())
+  if ((filter.states.size() > 1 || filter.any_state) && filter.ids.empty())
     return bad_request("a redrive takes either dropped messages or others, but not both");
   const std::shared_lock lock(core.registry.mutex);
   const auto vhost = core.registry.find_vhost(queue->identity.vhost);

@@ -37,7 +37,6 @@ RedriveOrder order_of(uint64_t id, const RedriveRequest& request) {
   order.filter = request.filter;
   order.reset_budget = request.reset_budget;
   order.dry_run = request.dry_run;
-  order.discard = request.discard;
   order.replay = request.replay.value_or(ReplayRange());
   return order;
 }
@@ -147,8 +146,7 @@ void Redrives::start(const Login& login, std::shared_ptr<QueueHandle> queue, Red
         *point = {StreamPoint::Kind::time, now_ms - std::min(point->value, now_ms)};
     }
   }
-  if (request.dry_run || request.discard)
-    return count(std::move(queue), std::move(request), std::move(answer));
+  if (request.dry_run) return count(std::move(queue), std::move(request), std::move(answer));
   Entry entry;
   entry.info.vhost = queue->identity.vhost;
   entry.info.queue = queue->identity.name;
@@ -306,6 +304,17 @@ void Redrives::forget_old() {
   if (batch.empty()) return;
   std::unique_lock lock(core_.registry.mutex);
   core_.commit(lock, std::move(batch));
+}
+
+void Redrives::edit_ended(const std::function<bool(RedriveInfo&)>& edit) {
+  std::vector<Entry> changed;
+  {
+    const std::lock_guard lock(mutex_);
+    for (const uint64_t id : ended_) {
+      if (Entry& entry = entries_.at(id); edit(entry.info)) changed.push_back(entry);
+    }
+  }
+  for (const Entry& entry : changed) store(entry, [] {});
 }
 
 // -- Looking and cancelling

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <mutex>
@@ -59,6 +60,8 @@ class Redrives {
   /// `then` runs once the redrive has ended and its end is stored. Call this on the first shard,
   /// like start(), so that the cancellation cannot overtake the order.
   void cancel(uint64_t id, Task then);
+  /// Stores those of the ended ones for which `edit` returns true. It must take no lock.
+  void edit_ended(const std::function<bool(RedriveInfo&)>& edit);
   /// Soon cancels those that a local user has started with a right that is gone. The caller may
   /// hold the registry's lock.
   void follow_rights(const std::string& user);
@@ -80,7 +83,7 @@ class Redrives {
   void ended(uint64_t id, const std::string& state, std::string reason);
   void end_stored(uint64_t id);
   void forget_old();
-  /// Runs a dry run or a discarding, which are not stored.
+  /// Runs a dry run, which is not stored.
   void count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
              Answer<RedriveStarted> answer);
 

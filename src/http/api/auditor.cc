@@ -121,9 +121,10 @@ void Auditor::Change::intend() {
       (audit_field(body_, "dry_run") == true || request_->query_flag("dry_run")))
     return;
   AuditEvent event = describe(std::nullopt);
-  const bool is_plain = event.kind == "queue" || event.kind == "retry_rule" ||
-                        event.kind.ends_with("policy") || row_.intent == Audit::Intent::with_body;
-  event.new_value = is_plain ? body_ : Json();
+  const bool is_plain = event.kind == "retry_rule" || event.kind.ends_with("policy") ||
+                        row_.intent == Audit::Intent::with_body;
+  // That of a queue is the body already, without what the route hides of it.
+  if (event.kind != "queue") event.new_value = is_plain ? body_ : Json();
   intent_ = auditor_.context_.broker.audit->intend(std::move(event));
 }
 

@@ -1,6 +1,7 @@
 // What waits in a queue's companion: list, redeliver, dead-letter, drop, and park more (retry-spec
 // 37).
 #include "http/api/common.h"
+#include "http/failures/action_words.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
 #include "tarrymq/amqp/properties.h"
@@ -124,9 +125,9 @@ void get_delayed(Context& context, std::shared_ptr<Request> request, Responder r
                                        query, answer_later<WaitingPage>(responder, send));
 }
 
-WaitingOrder read_order(Context& context, BodyReader& reader) {
+MessageFilter read_selection(Context& context, BodyReader& reader) {
   const Json& body = reader.body();
-  WaitingOrder order;
+  MessageFilter filter;
   const bool all = reader.flag("all", false);
   const int said =
       (body.contains("ids") ? 1 : 0) + (body.contains("filter") ? 1 : 0) + (all ? 1 : 0);
@@ -134,48 +135,51 @@ WaitingOrder read_order(Context& context, BodyReader& reader) {
     reader.fail(
         "the body must select messages with exactly one of {\"ids\": [...]}, {\"filter\": {...}} "
         "and {\"all\": true}");
-    return order;
+    return filter;
   }
   if (body.contains("filter")) {
     const FilterTerms terms = filter_terms(reader, true);
     if (terms.empty()) reader.fail(kNoCondition);
-    order.filter = filter_of_terms(context, terms, reader);
+    return filter_of_terms(context, terms, reader);
   }
-  if (!body.contains("ids")) return order;
+  if (all) return filter;
   const Json& ids = body["ids"];
   if (!ids.is_array() || ids.empty() || ids.size() > kIdsMax) {
     reader.fail("'ids' must be a list of 1 to " + std::to_string(kIdsMax) +
                 " ids from the list of waiting messages");
-    return order;
+    return filter;
   }
-  for (const Json& id : ids) {
-    if (!id.is_string() || !WaitingId::parse(id.get<std::string>())) {
-      reader.fail("'ids': " + id.dump() + " is not the id of a waiting message");
-      return order;
-    }
-    order.ids.push_back(id.get<std::string>());
+  for (const Json& text : ids) {
+    const auto id = text.is_string() ? MessageId::parse(text.get<std::string>()) : std::nullopt;
+    if (!id) reader.fail("'ids': " + text.dump() + " is not the id of a waiting message");
+    filter.ids.push_back(id.value_or(MessageId()));
   }
-  return order;
+  std::ranges::sort(filter.ids);
+  return filter;
 }
 
+/// It is an action on messages, for those that wait in one queue.
 void act_on_delayed(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const auto act = read_action(*request, "redeliver, dead-letter or drop");
   if (!act) return responder.send(act.error());
   BodyReader reader(*request);
-  WaitingOrder order = read_order(context, reader);
-  order.act = *act;
+  const FailureOrder order{
+      .act = *act, .filter = read_selection(context, reader), .waiting_in = request->capture(1)};
   // This route has no dry run, so the call only refuses one in the query.
   read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  context.broker.retries->act_on_waiting(
-      login_of(*request), request->capture(0), request->capture(1), std::move(order),
-      answer_by(responder, [request](const WaitingOutcome& outcome) {
-        request->audit.count = outcome.affected;
-        Json out{{"affected", outcome.affected}};
-        if (outcome.failed > 0) out["failed"] = outcome.failed;
-        if (!outcome.reason.empty()) out["reason"] = outcome.reason;
-        return Response::json(out);
-      }));
+  const auto answer = [request, order](const FailureOutcome& outcome) {
+    request->audit.count = outcome.affected;
+    Json out{{"affected", outcome.affected}};
+    if (outcome.failed > 0) out["failed"] = outcome.failed;
+    if (!is_complete(order, outcome)) {
+      out["reason"] =
+          outcome.problems.empty() ? left_text(order, outcome).substr(1) : outcome.problems.front();
+    }
+    return Response::json(out);
+  };
+  context.broker.failures->act(login_of(*request), request->capture(0), order,
+                               answer_by(responder, answer));
 }
 
 // -- Parking

@@ -2,10 +2,10 @@
 #include "tarrymq/broker/management/failures.h"
 
 #include "http/api/common.h"
+#include "http/failures/action_words.h"
 #include "http/json/filter_json.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
-#include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
 namespace {
@@ -107,120 +107,6 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
 
 // -- Actions
 
-std::string matches_text(MatchCounts matched) {
-  if (const uint64_t dropped =
-          std::exchange(matched.dropped, 0) + std::exchange(matched.discarded, 0)) {
-    return (matched.taken() > 0 ? matches_text(matched) + " " : "") +
-           counted(dropped, "message in the trash matches.", "messages in the trash match.");
-  }
-  if (const uint64_t planned = std::exchange(matched.planned, 0)) {
-    return (matched.taken() > 0 ? matches_text(matched) + " " : "") +
-           counted(planned, "planned message matches.", "planned messages match.");
-  }
-  if (matched.waiting + matched.dead == 0) return "No message matches.";
-  if (matched.waiting == 0)
-    return counted(matched.dead, "dead letter matches.", "dead letters match.");
-  if (matched.dead + matched.last_attempt == 0)
-    return counted(matched.waiting, "waiting message matches.", "waiting messages match.");
-  const std::string text =
-      matched.dead == 0
-          ? counted(matched.waiting, "matches", "match")
-          : counted(matched.waiting, "waiting message and ", "waiting messages and ") +
-                counted(matched.dead, "dead letter match", "dead letters match");
-  if (matched.last_attempt == 0) return text + ".";
-  if (matched.waiting + matched.dead == 1) return text + ", and it is on its last attempt.";
-  return text + ", and " +
-         counted(matched.last_attempt, "is on its last attempt.", "are on their last attempt.");
-}
-
-std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
-  std::string text;
-  if (matched.waiting > 0 && order.reset_budget.value_or(false)) {
-    text += " Waiting messages are retried early, with a fresh budget.";
-  } else if (matched.waiting > 0) {
-    text += " Waiting messages are retried early, and each failure uses up an attempt.";
-  }
-  if (matched.planned > 0) text += " Planned messages are sent before their time.";
-  if (matched.dead + matched.dropped > 0) {
-    text += matched.dropped == 0 ? " Dead letters"
-            : matched.dead == 0  ? " Dropped messages"
-                                 : " Dead letters and dropped messages";
-    text += " go back to the queue in which they died, ";
-    text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
-  }
-  if (matched.discarded > 0) text += " Discarded messages go back to the end of their queue.";
-  if (!order.rate) return text;
-  const double seconds = static_cast<double>(matched.taken()) / *order.rate;
-  const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
-  return text + " At this rate it takes about " + rough_duration_text(whole * 1000) + ".";
-}
-
-std::string left_held_text(const MessageFilter& filter, uint64_t count) {
-  if (count == 0) return "";
-  return " This leaves " + counted(count, "dead letter", "dead letters") + " that '" +
-         filter.queue.value_or("") +
-         "' holds for other queues. To take what it holds, name it as stored_in (--stored-in) "
-         "instead of queue.";
-}
-
-std::string why_no_match(const FailureOrder& order, uint64_t unreadable) {
-  const MessageFilter& filter = order.filter;
-  std::string text;
-  if (unreadable > 0)
-    text += " You may not read " + counted(unreadable, "queue", "queues") + " with messages.";
-  if (order.act == WaitingAct::postpone || order.act == WaitingAct::dead_letter)
-    text += " This action takes no dead letters.";
-  if (filter.queue && !order.or_held)
-    text += " The queue is the one in which a message failed, by its whole name.";
-  if (filter.message_id && !filter.names(MessageState::planned))
-    text += " A job that waits for its due time needs the state planned.";
-  if (order.act == WaitingAct::redeliver && !filter.halted && filter.ids.empty() &&
-      (filter.message_id || filter.error))
-    text += " A job whose due time cannot be read needs the filter halted.";
-  if (filter.names(MessageState::dropped) && !filter.names(MessageState::discarded))
-    text += " What a user has purged, deleted or let expire needs the state discarded.";
-  if (filter.names(MessageState::discarded) && order.act == WaitingAct::redeliver &&
-      !filter.reason && filter.ids.empty())
-    text += " A duplicate needs its id or the reason duplicate.";
-  if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
-  if (filter.error)
-    text += " An error is a text that a consumer has sent; a crash has only a cause.";
-  if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
-  return text;
-}
-
-/// A filter may match in a queue that nobody had in mind.
-std::string places_text(const std::map<std::string, uint64_t>& failed_in, const char* verb) {
-  constexpr size_t kNamedMax = 5;
-  if (failed_in.size() < 2) return "";
-  std::string text;
-  size_t named = 0;
-  for (const auto& [queue, count] : failed_in) {
-    if (named++ == kNamedMax) return text + ", and in other queues.";
-    text += (named == 1                  ? std::string(" They ") + verb + " in '"
-             : named == failed_in.size() ? " and '"
-                                         : ", '") +
-            queue + "' (" + std::to_string(count) + ")";
-  }
-  return text + ".";
-}
-
-/// Says what matches and what follows for it, in words that fit a dry run too.
-std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
-  const MatchCounts& matched = outcome.matched;
-  const std::string text =
-      matches_text(matched) +
-      places_text(outcome.failed_in, matched.planned > 0 ? "are or failed" : "failed");
-  if (matched.taken() == 0 && (outcome.left_held > 0 || !outcome.left.text().empty()))
-    return "No message is taken.";
-  if (matched.taken() == 0) return text + why_no_match(order, outcome.unreadable);
-  if (order.act == WaitingAct::redeliver) return text + retry_text(order, matched);
-  if (order.act == WaitingAct::postpone)
-    return text + " No retry comes for at least " + duration_text(order.delay_ms) + ".";
-  if (order.act == WaitingAct::drop) return text + " What you drop cannot be brought back.";
-  return text + " Each goes to the dead-letter exchange of its queue, without another attempt.";
-}
-
 constexpr Field kActionFields[] = {{"filter", Field::object, kOptional, kWideFilterFields},
                                    {"all", Field::flag},
                                    kDryRun,
@@ -243,16 +129,54 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
   } else if (act == WaitingAct::postpone) {
     order.delay_ms = static_cast<uint32_t>(read_duration_ms(reader, "delay", {.bare_unit_ms = 1}));
   }
-  const FilterTerms terms = filter_terms(reader, false);
+  const FilterTerms terms = filter_terms(reader, false, act == WaitingAct::erase);
+  const auto is_state = [](const auto& term) { return term.first == "state"; };
+  if (act == WaitingAct::erase && std::ranges::all_of(terms, is_state))
+    reader.fail("'filter' needs a condition other than the state, such as a header or a text");
   if (reader.flag("all", false) && body.contains("filter"))
     reader.fail("the body must have either 'filter' or 'all'");
   if (!reader.flag("all", false) && terms.empty()) reader.fail(kNoCondition);
   order.filter = wide_filter_of_terms(context, terms, reader, order.or_held);
+  order.help = context.monitor.erasure_help;
   return order;
 }
 
+Json left_json(const FailureOutcome& outcome) {
+  std::map<std::string, uint64_t> by_state;
+  for (const auto& [what, count] : outcome.left) by_state[message_state_name(what.second)] += count;
+  const FaultsLeft& faults = outcome.faults_left;
+  if (const uint64_t count = faults.unnamed + faults.without_origin + faults.doubtful)
+    by_state["dead"] += count;
+  return by_state;
+}
+
+Json outcome_json(const FailureOrder& order, const FailureOutcome& outcome, TimeOfDay day) {
+  using enum MessageState;
+  MatchCounts matched = outcome.matched;
+  Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
+  if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
+  for (const MessageState state : {discarded, planned, ready, unacked}) {
+    if (matched.of(state) > 0) counts[message_state_name(state)] = matched.of(state);
+  }
+  Json out{{"matched", std::move(counts)},
+           {"last_attempt", matched.last_attempt},
+           {"summary", summary_of(order, outcome)},
+           {"complete", is_complete(order, outcome)},
+           {"left", left_json(outcome)},
+           {"left_stored", outcome.left_held},
+           {"streams", outcome.streams},
+           {"at", day.from_broker_ms(outcome.at_ms)},
+           {"affected", outcome.affected},
+           {"failed", outcome.failed},
+           {"queues", outcome.queues},
+           {"redrives", outcome.redrives},
+           {"problems", outcome.problems}};
+  if (order.act == WaitingAct::erase) out["incidents"] = outcome.incidents.count;
+  return out;
+}
+
 void act_on_failures(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  const auto act = read_action(*request, "retry, postpone, dead-letter or drop");
+  const auto act = read_action(*request, "retry, postpone, dead-letter, drop or erase");
   if (!act) return responder.send(act.error());
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
@@ -262,37 +186,31 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
   FailureOrder order = read_failure_order(context, *act, reader);
   order.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
-  context.broker.failures->act(
-      login_of(*request), request->capture(0), order,
-      answer_by(responder,
-                [request, order,
-                 day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
-                  request->audit.is_dry_run = order.dry_run;
-                  request->audit.objects.emplace(outcome.queues.begin(), outcome.queues.end());
-                  const MatchCounts& matched = outcome.matched;
-                  Json counts{{"waiting", matched.waiting}, {"dead", matched.dead}};
-                  if (shows_dropped(order.filter, matched)) counts["dropped"] = matched.dropped;
-                  if (matched.discarded > 0) counts["discarded"] = matched.discarded;
-                  if (matched.planned > 0) counts["planned"] = matched.planned;
-                  return Response::json(
-                      {{"matched", std::move(counts)},
-                       {"last_attempt", matched.last_attempt},
-                       {"summary", summary_of(order, outcome) + outcome.left.text() +
-                                       left_held_text(order.filter, outcome.left_held)},
-                       {"left_stored", outcome.left_held},
-                       {"at", day.from_broker_ms(outcome.at_ms)},
-                       {"affected", outcome.affected},
-                       {"failed", outcome.failed},
-                       {"queues", outcome.queues},
-                       {"redrives", outcome.redrives},
-                       {"problems", outcome.problems}});
-                }));
+  const auto answer = [request, order,
+                       day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
+    request->audit.is_dry_run = order.dry_run;
+    request->audit.count = outcome.affected;
+    // An erasure may change the records although it finds no message.
+    if (order.act != WaitingAct::erase || !outcome.queues.empty())
+      request->audit.objects.emplace(outcome.queues.begin(), outcome.queues.end());
+    return Response::json(outcome_json(order, outcome, day));
+  };
+  context.broker.failures->act(login_of(*request), request->capture(0), order,
+                               answer_by(responder, answer));
 }
 
 void word_filtered_action(AuditEvent& event, const Request& request, const Json& body, bool) {
   word_action(event, request, body, false);
   const Json filter = audit_field(body, "filter");
   event.name = audit_text(filter, filter.contains("in_queue") ? "in_queue" : "queue");
+  if (request.segments.back() != "erase") return;
+  // The record must not keep what was to be erased, and nothing has checked the body of an intent.
+  Json keys = Json::object();
+  for (const auto& term : filter.items()) {
+    if (MessageFilter::is_key(term.key()) || term.key() == "in_queue")
+      keys[term.key()] = kHiddenSecret;
+  }
+  event.new_value = {{"filter", std::move(keys)}};
 }
 
 }  // namespace
@@ -305,8 +223,8 @@ void add_failure_routes(Router& router, Context& context) {
       .query({"queue", "stored_in", "in_queue"})
       .also("/api/failures/{vhost}");
   add(kPost, "/api/messages/{vhost}/{action}", act_on_failures,
-      "Acts on the failed messages that match a filter; {action} is retry (which takes rate "
-      "and reset_budget), postpone (which needs delay), dead-letter or drop",
+      "Acts on the messages that match a filter; {action} is retry (which takes rate "
+      "and reset_budget), postpone (which needs delay), dead-letter, drop or erase",
       "200")
       .on(Work::survey)
       .body(kActionFields)

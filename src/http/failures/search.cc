@@ -2,6 +2,7 @@
 #include <array>
 
 #include "http/api/common.h"
+#include "http/failures/action_words.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
 #include "tarrymq/broker/management/connections.h"
@@ -130,9 +131,11 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
   }
 
   void send_page(const std::shared_ptr<MessagePage>& page, const Responder& responder) const {
-    note_unreadable(page->unreadable, page->problems);
+    note_unreadable(page->unsearched.unreadable, page->problems);
     Json about{{"next", page->next ? Json(page->next->text()) : Json()},
                {"problems", page->problems}};
+    if (const auto sentences = unsearched_sentences(page->unsearched); !sentences.empty())
+      about["unsearched"] = sentences;
     const MatchCounts& counts = page->counts;
     if (query.counts)
       about["matched"] = {
@@ -214,7 +217,7 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
   const Json none;
   BodyReader reader(none);
   query.filter = wide_filter_of_terms(context, terms, reader, query.or_held);
-  if (query.filter.states.empty() && query.filter.ids.empty())
+  if (query.filter.states.empty() && query.filter.ids.empty() && !query.filter.any_state)
     query.filter.states = {MessageState::waiting, MessageState::dead};
   return reader.reason().value_or("");
 }

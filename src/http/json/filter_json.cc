@@ -34,7 +34,7 @@ MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyRead
   return {};
 }
 
-FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {
+FilterTerms filter_terms(BodyReader& reader, bool skips_unset, bool takes_unacked) {
   FilterTerms terms;
   if (!reader.has("filter")) return terms;
   const Json& object = reader.body()["filter"];
@@ -49,9 +49,10 @@ FilterTerms filter_terms(BodyReader& reader, bool skips_unset) {
       if (!value.is_string() && !value.is_number_integer() && !value.is_boolean())
         reader.fail("filter: '" + key +
                     "' must be a string, an integer, a boolean or a list of them");
-      if (key == "state" && value == "unacked")
+      if (key == "state" && value == "unacked" && !takes_unacked)
         reader.fail(
-            "filter: no action takes unacked messages; close their holder's connection, which "
+            "filter: only an erasure takes unacked messages; close their holder's connection, "
+            "which "
             "gives them back");
       terms.emplace_back(key, value.is_string() ? value.get<std::string>() : json_text(value));
     }
@@ -92,7 +93,8 @@ constexpr struct {
                 {"redeliver", "retry", "retried #", WaitingAct::redeliver},
                 {"postpone", "postpone", "postponed #", WaitingAct::postpone},
                 {"dead-letter", "dead_letter", "dead-lettered #", WaitingAct::dead_letter},
-                {"drop", "drop", "dropped #", WaitingAct::drop}};
+                {"drop", "drop", "erased #", WaitingAct::drop},
+                {"erase", "erase", "erased # and their error texts", WaitingAct::erase}};
 
 Result<WaitingAct, Response> read_action(const Request& request, const std::string& expected) {
   const std::string& name = request.segments.back();

@@ -14,7 +14,8 @@ inline constexpr const char* kNoCondition =
     "{\"all\": true}";
 
 inline constexpr Field kFilterFields[] = {
-    {"state", Field::words, kOptional, "waiting, planned, dead, dropped, discarded, ready or any"},
+    {"state", Field::words, kOptional,
+     "waiting, planned, dead, dropped, dropped_only, discarded, ready, unacked or any"},
     {"cause id", Field::words},
     "queue stored_in error reason message_id correlation_id header value body text",
     "exchange routing_key group",
@@ -42,7 +43,7 @@ MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyRead
                                    bool& or_held);
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With
 /// `skips_unset`, null counts as absent, and so does "" for reason, queue and header.
-FilterTerms filter_terms(BodyReader& reader, bool skips_unset);
+FilterTerms filter_terms(BodyReader& reader, bool skips_unset, bool takes_unacked = false);
 Json filter_json(const MessageFilter& filter, TimeOfDay day);
 /// Reads `dry_run`. An action ignores its query and takes null for false, so this fails the reader
 /// if either could have been meant to prevent the action or to narrow it.

@@ -375,6 +375,23 @@ void IncidentBook::hide_vhost(const std::string& vhost, uint64_t time_of_day_ms)
   }
 }
 
+RewrittenIncidents IncidentBook::forget(const Erased& erased) {
+  const std::lock_guard lock(mutex_);
+  RewrittenIncidents rewritten;
+  for (auto& [id, entry] : entries_) {
+    if (entry.vhost != erased.vhost) continue;
+    const bool by_cause = !entry.cause.empty() && erased.ends_cause(entry.cause_id, entry.cause);
+    const bool by_text = erased.errors.has_part_of(entry.text);
+    if ((!by_cause && !by_text) || !erased.may_read(entry.queue)) continue;
+    if (by_cause) entry.cause = entry.cause_id = "";
+    if (by_text) entry.text = "A user has erased this text.";
+    entry.unsaved = Unsaved::state;
+    ++rewritten.count;
+    rewritten.published += entry.told != Told::nothing ? 1 : 0;
+  }
+  return rewritten;
+}
+
 void IncidentBook::take_changes(Records& changes, bool all) {
   const std::lock_guard lock(mutex_);
   for (const std::string& name : std::exchange(erased_, {})) changes[name] = "";

@@ -47,7 +47,7 @@ auto emptied_queues(AuditOperations& audit) {
                            UINT64_MAX,     incident.began_ms};
     return std::ranges::any_of(audit.list(query), [](const Json& change) {
       const std::string action = change.value("action", "");
-      return action == "purge" || action == "drop" || action == "delete";
+      return action == "purge" || action == "drop" || action == "erase" || action == "delete";
     });
   };
 }
@@ -82,6 +82,9 @@ Recorder::Recorder(Monitor& monitor)
         save();
       });
     };
+    monitor.erasure_help = {later_, [this, later = later_](const auto& erased, const auto& done) {
+                              later([=, this] { rewrite_incidents(erased, done, queue_survey_); });
+                            }};
     save();
   }
   sample_if_small();
@@ -249,6 +252,24 @@ void Recorder::save() {
                                    {"surveyed_ms", surveyed_ms_},
                                    {"has_stopped", is_last}});
   records_->write(changes, is_last);
+}
+
+void Recorder::rewrite_incidents(const std::shared_ptr<const Erased>& erased,
+                                 const std::function<void(RewrittenIncidents)>& done,
+                                 const std::weak_ptr<void>& survey) {
+  if (!survey.expired()) {
+    constexpr std::chrono::milliseconds kPause(20);
+    return thread_->run_after(kPause,
+                              logged([=, this] { rewrite_incidents(erased, done, survey); }));
+  }
+  RewrittenIncidents rewritten = incidents_.forget(*erased);
+  if (monitor_.settings.incident_exchange.empty()) rewritten.published = 0;
+  if (rewritten.count > 0) {  // Unlike save(), this must not be put off.
+    Records changes;
+    incidents_.take_changes(changes, false);
+    records_->write(changes, false);
+  }
+  done(rewritten);
 }
 
 void Recorder::stop() {

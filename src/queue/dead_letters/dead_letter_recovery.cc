@@ -19,7 +19,7 @@ std::optional<HeldLetters::Letter> DeadLetterStage::claim_recovered(uint8_t lane
                                                                     const Position& position) {
   const auto letter = to_trash_.take(lane, position);
   if (letter) to_trash_.leave();
-  return letter ? letter : held_.claim_recovered(lane, position);
+  return letter ? letter : held_.take(lane, position);
 }
 
 void DeadLetterStage::recover_refused(uint8_t lane, MessageLog& log) {

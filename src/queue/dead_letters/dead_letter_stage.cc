@@ -473,6 +473,14 @@ void DeadLetterStage::hold_for_disk(const HeldLetters::Letter& letter) {
   hold({letter}, dead_letter_failure(DeadLetterResult::no_room), true);
 }
 
+bool DeadLetterStage::erase_held(Lane& lane, const Position& position) {
+  const auto letter = held_.take(lane.number, position);
+  if (!letter) return false;
+  if (letter->dropped) to_trash_.leave();
+  lane.settle({position, 1}, EndCause::erased);
+  return true;
+}
+
 void DeadLetterStage::try_held() {
   if (!held_.in_use()) return;
   for (const auto& letter : held_.take_due(has_room())) {

@@ -103,6 +103,8 @@ class DeadLetterStage {
   void discard_duplicate(const PublishRequest& request, Answers::When first_is_stored);
   /// Takes over a letter that an operator's action has sent and that the disk has refused.
   void hold_for_disk(const HeldLetters::Letter& letter);
+  /// Returns false if the message is no held letter, or is being tried just now.
+  bool erase_held(Lane& lane, const Position& position);
   /// Counts and logs a move, of this stage or of a job, that has left out a target.
   void note_dropped_copy() { drops_.dropped_copy(); }
   void note_trash(const TrashReport& report) { drops_.note_trash(report); }

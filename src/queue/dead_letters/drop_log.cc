@@ -26,7 +26,7 @@ std::string trash_command(const char* name, std::string_view vhost, std::string_
 
 std::string trash_remedy(std::string_view vhost, std::string_view queue) {
   return trash_command("retry_messages", vhost, queue,
-                       shell_option(" --queue", queue) + " --state dropped --wait");
+                       shell_option(" --queue", queue) + " --state dropped_only --wait");
 }
 
 std::string undo_command(std::string_view vhost, std::string_view queue, DeathReason reason,

@@ -95,11 +95,14 @@ void HeldLetters::add_recovered(uint8_t lane, const RecoveredDying& dying) {
   hurry_ = true;
 }
 
-std::optional<HeldLetters::Letter> HeldLetters::claim_recovered(uint8_t lane,
-                                                                const Position& position) {
-  const auto letter = next_ ? next_->take(lane, position) : std::nullopt;
-  if (letter && next_->count() == 0) next_.reset();
-  return letter;
+std::optional<HeldLetters::Letter> HeldLetters::take(uint8_t lane, const Position& position) {
+  for (auto* letters : {&round_, &next_}) {
+    const auto letter = *letters ? (*letters)->take(lane, position) : std::nullopt;
+    if (!letter) continue;
+    if ((*letters)->count() == 0) letters->reset();
+    return letter;
+  }
+  return std::nullopt;
 }
 
 void HeldLetters::close() {

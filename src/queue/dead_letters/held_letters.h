@@ -37,9 +37,10 @@ class HeldLetters {
   /// If a letter has got through, the others are tried without waiting.
   void try_ended(bool got_through);
 
-  /// Recovery claims the letters whose move a crash has interrupted.
+  /// Finds only a letter that is not being tried.
+  std::optional<Letter> take(uint8_t lane, const Position& position);
+
   void add_recovered(uint8_t lane, const RecoveredDying& dying);
-  std::optional<Letter> claim_recovered(uint8_t lane, const Position& position);
 
   void close();
 

@@ -64,6 +64,16 @@ uint16_t CauseTable::add(CauseCount cause) {
   return entry->second;
 }
 
+void CauseTable::forget_examples(const ErasedErrors& errors) {
+  for (CauseCount& cause : causes_) {
+    if (cause.id.empty()) {
+      cause.example.clear();
+    } else if (errors.has_cause(cause.id) || errors.has_part_of(cause.example)) {
+      cause.example = cause.cause;
+    }
+  }
+}
+
 CauseCensus CauseTable::close_count(const std::map<uint16_t, uint64_t>& counts) {
   CauseCensus present;
   for (auto entry = by_key_.begin(); entry != by_key_.end();) {

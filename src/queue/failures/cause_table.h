@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "queue/failures/message_facts.h"
+#include "tarrymq/queue/erasure.h"
 #include "tarrymq/runtime/process_memory.h"
 
 namespace tarry {
@@ -32,6 +33,8 @@ class CauseTable {
   }
   /// Takes the number of messages for each count_key(), and forgets the causes that have none.
   CauseCensus close_count(const std::map<uint16_t, uint64_t>& counts);
+  /// A cause that other messages share may have an erased message's error as its example.
+  void forget_examples(const ErasedErrors& errors);
 
   bool is_being_counted = false;
 

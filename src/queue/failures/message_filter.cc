@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <array>
 
+#include "tarrymq/queue/failures.h"
 #include "tarrymq/queue/flow.h"
 #include "tarrymq/retry/cause.h"
 #include "tarrymq/runtime/duration.h"
@@ -79,19 +80,21 @@ std::string set_number(MessageFilter& filter, const NumberKey& key, const std::s
   return {};
 }
 
-std::string add_state(MessageFilter& filter, const std::string& text) {
-  bool is_known = false;
+std::string add_state(MessageFilter& filter, std::string_view text) {
   filter.any_state |= text == "any";
+  if (text == "any") return {};
+  if (text == "dropped_only") {
+    filter.dropped_only = true;
+    text = "dropped";
+  }
   for (const auto state :
        {MessageState::waiting, MessageState::dead, MessageState::ready, MessageState::unacked,
         MessageState::dropped, MessageState::planned, MessageState::discarded}) {
-    const bool in_any = state < MessageState::dropped && state != MessageState::unacked;
-    if ((text != "any" || !in_any) && text != message_state_name(state)) continue;
-    is_known = true;
+    if (text != message_state_name(state)) continue;
     if (std::ranges::count(filter.states, state) == 0) filter.states.push_back(state);
+    return {};
   }
-  return is_known ? ""
-                  : "must be waiting, dead, dropped, discarded, planned, ready, unacked or any";
+  return "must be waiting, dead, dropped, dropped_only, discarded, planned, ready, unacked or any";
 }
 
 std::string unknown_key() {
@@ -145,15 +148,28 @@ const char* message_state_name(MessageState state) {
   return kNames.at(static_cast<size_t>(state));
 }
 
+uint64_t& MatchCounts::of(MessageState state) {
+  return *std::array{&dead, &ready, &unacked, &ready, &waiting, &dropped, &planned, &discarded}.at(
+      static_cast<size_t>(state));
+}
+
+MatchCounts& MatchCounts::operator+=(const MatchCounts& more) {
+  for (const auto count : {&MatchCounts::dead, &MatchCounts::ready, &MatchCounts::waiting,
+                           &MatchCounts::dropped, &MatchCounts::last_attempt, &MatchCounts::planned,
+                           &MatchCounts::unacked, &MatchCounts::discarded})
+    this->*count += more.*count;
+  return *this;
+}
+
 bool MessageFilter::allows(MessageState state) const {
   if (state == MessageState::moving ||
       (state == MessageState::unacked && std::ranges::count(states, state) == 0))
     state = MessageState::ready;
   if (!is_in_companion(state) && (due_before_ms || due_after_ms || halted.value_or(false)))
     return false;
-  if (state >= MessageState::dropped && any_state) return true;
+  if (any_state) return true;
   if (state == MessageState::discarded && states.size() == 1 && states[0] == MessageState::dropped)
-    return true;
+    return !dropped_only;
   return states.empty() || std::ranges::find(states, state) != states.end();
 }
 
@@ -181,6 +197,7 @@ bool MessageFilter::is_key(const std::string& name) {
 
 FilterTerms MessageFilter::terms(TimeOfDay day) const {
   FilterTerms all;
+  if (any_state) all.emplace_back("state", "any");
   for (const MessageState state : states) all.emplace_back("state", message_state_name(state));
   for (const std::string& id : cause_ids) all.emplace_back("cause", id);
   for (const MessageId& id : ids) all.emplace_back("id", id.text());

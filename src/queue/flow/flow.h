@@ -45,6 +45,7 @@ class Flow {
   /// Call this when the queue's settings have changed.
   void configure();
   void close_breakers();
+  void forget_last_error() { last_error_.clear(); }
   /// Call this after the lanes have been purged.
   void purge();
 

@@ -138,7 +138,7 @@ class GroupPurge final : public GroupJob {
 
   void drop_waiting() {
     state_ = State::waiting_ones;
-    WaitingOrder order{WaitingAct::drop, {}, MessageFilter{}};
+    WaitingOrder order{WaitingAct::drop, MessageFilter{}};
     order.filter->group = key_;
     order.purges = order.to_trash = true;
     const auto dropped = [this, alive = weak_from_this()](const WaitingOutcome& outcome) {

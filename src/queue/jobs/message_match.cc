@@ -187,6 +187,14 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
                    failed_ms > 0 ? failed_ms : record.published_ms);
 }
 
+bool large_body_may_match(const MessageFilter& filter, const QueueContext& queue,
+                          MessageFacts& facts) {
+  if (!facts.fetched.record.body.in_file() || (!filter.body && !filter.text)) return false;
+  MessageFilter rest = filter;
+  rest.body = rest.text = std::nullopt;
+  return facts_match(rest, queue, facts);
+}
+
 MessageMatcher::MessageMatcher(const QueueParts& parts, const MessageFilter& filter,
                                std::optional<WaitingAct> act)
     : parts_(parts),
@@ -246,9 +254,14 @@ Fetch MessageMatcher::match(Lane& lane, const SegmentView& segment, const Positi
   const bool in_state = state == MessageState::ready
                             ? !facts_.has_died() && !is_in_companion(facts_.state)
                             : facts_.state == state;
-  if (!in_state || !facts_match(filter_, queue, facts_)) return Fetch::none;
+  if (!in_state) return Fetch::none;
+  if (!facts_match(filter_, queue, facts_)) {
+    large_bodies_ += large_body_may_match(filter_, queue, facts_) ? 1U : 0U;
+    return Fetch::none;
+  }
+  const bool retries = act_ == WaitingAct::redeliver;
   const bool stays =
-      act_ && facts_.stays(names_faults(filter_), act_ == WaitingAct::redeliver, left_);
+      (retries || act_ == WaitingAct::drop) && facts_.stays(names_faults(filter_), retries, left_);
   return stays ? Fetch::none : Fetch::ok;
 }
 

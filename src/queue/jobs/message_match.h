@@ -19,6 +19,9 @@ bool is_spared_by_retry(const MessageFilter* filter, const DueEntry& entry);
 bool id_matches(const MessageFilter& filter, QueueId queue, uint8_t lane, const Position& position);
 /// Checks all conditions other than the id, and for a waiting message those of entry_matches().
 bool facts_match(const MessageFilter& filter, const QueueContext& queue, MessageFacts& facts);
+/// Returns true if a message that does not match might do so, could its body be searched.
+bool large_body_may_match(const MessageFilter& filter, const QueueContext& queue,
+                          MessageFacts& facts);
 
 /// Checks messages against a filter, and reads as little of each as it can.
 class MessageMatcher {
@@ -37,12 +40,14 @@ class MessageMatcher {
   bool entry_decides() const;
   /// Returns what did not match only because `act` would leave it.
   const FaultsLeft& left() const { return left_; }
+  uint64_t large_bodies() const { return large_bodies_; }
 
  private:
   const QueueParts parts_;
   const MessageFilter& filter_;
   const std::optional<WaitingAct> act_;
   FaultsLeft left_;
+  uint64_t large_bodies_ = 0;  // as in Spared
   const bool needs_content_;
   MessageFacts facts_;
   std::string_view origin_;

@@ -33,6 +33,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     }
     queue_.schedule();  // Other jobs may wait for their turn to scan.
     result_.left = matcher_.left();
+    result_.spared.large_bodies = matcher_.large_bodies();
     done_(std::move(result_));
     return true;
   }
@@ -127,9 +128,6 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
              Standing standing) override {
     if (std::exchange(entered_, false)) only_counts_ = has_newer(lane.number, position.segment);
     if (only_counts_ && !query_.counts) return Next::lane;
-    if (query_.act == WaitingAct::redeliver &&
-        leaves_duplicates(queue_, lane.number, query_.filter))
-      return Next::lane;
     const MessageState state = walked_state();
     if (standing == Standing::waiting || standing == Standing::planned ||
         (standing == Standing::dying && state == MessageState::dead))
@@ -137,6 +135,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     const bool is_out = standing == Standing::out;
     if (is_out ? !query_.with_unacked : state == MessageState::ready && !allows_ready_)
       return Next::record;
+    if (lane.is_erased(position)) return Next::record;
     const Fetch fetch = matcher_.match(lane, segment, position, state, !only_counts_);
     if (fetch != Fetch::ok) return fetch == Fetch::pending ? Next::wait : Next::record;
     if (!only_counts_) {
@@ -146,16 +145,23 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
       if (query_.after && !(*query_.after < key)) return Next::segment;
       keep(key, {.position = fetched.position, .lane = lane.number});
     }
-    MatchCounts& counts = result_.counts;
-    uint64_t& living = is_out && names_unacked_ ? counts.unacked : counts.ready;
-    uint64_t& trashed = state == MessageState::discarded ? counts.discarded : counts.dropped;
-    ++(stage_ == Stage::ready ? living : queue_.is_trash() ? trashed : counts.dead);
-    if (state == MessageState::dead && query_.counts) {
-      const std::string origin(matcher_.origin());
-      if (result_.origins.size() < kRedriveTargetsMax || result_.origins.contains(origin))
-        ++result_.origins[origin];
-    }
+    count(lane.number, is_out);
     return Next::record;
+  }
+
+  void count(uint8_t lane, bool is_out) {
+    const MessageState state = walked_state();
+    if (query_.act == WaitingAct::redeliver && leaves_duplicates(queue_, lane, query_.filter)) {
+      ++result_.spared.duplicates;
+    } else if (state == MessageState::ready && is_out && (names_unacked_ || query_.act)) {
+      ++result_.counts.unacked;
+    } else if (state == MessageState::dead && is_out && query_.act) {
+      ++result_.spared.letters_out;
+    } else {
+      ++result_.counts.of(state);
+      if (state == MessageState::dead && query_.counts)
+        count_target(result_.origins, std::string(matcher_.origin()));
+    }
   }
 
   // -- Waiting messages
@@ -224,8 +230,6 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
         parts_.waiting.is_stale(entry) || !entry_matches(query_.filter, entry) ||
         (query_.after && !(*query_.after < key)))
       return Fetch::none;
-    if (query_.act == WaitingAct::redeliver && is_spared_by_retry(&query_.filter, entry))
-      return Fetch::none;
     if (!sieve_ && (entry.planned || !matcher_.entry_decides())) {
       Lane& lane = lanes_.at(entry.lane);
       const auto segment = FailureLog(*lane.log).segment_of(entry.position);
@@ -234,6 +238,10 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
                               ? matcher_.match(lane, *segment, entry.position, state, false, true)
                               : Fetch::none;
       if (fetch != Fetch::ok) return fetch;
+    }
+    if (query_.act == WaitingAct::redeliver && is_spared_by_retry(&query_.filter, entry)) {
+      ++result_.spared.halted;
+      return Fetch::none;
     }
     if (counts_entries_) {
       ++(entry.planned ? result_.counts.planned : result_.counts.waiting);

@@ -114,7 +114,7 @@ bool Redriving::step() {
 /// The caller of a dry run or a cancellation waits for its answer. Any other redrive continues when
 /// the disk recovers.
 bool Redriving::give_up_finding() {
-  if (!order_.dry_run && !order_.discard && !cancel_waits_) return false;
+  if (!order_.dry_run && !cancel_waits_) return false;
   const auto error = stalled_by_disk();
   if (error) stop(cancel_waits_ ? RedriveEnd::cancelled : RedriveEnd::stopped, error->text);
   return error.has_value();
@@ -251,8 +251,7 @@ Fetch Redriving::next(Candidate& out) {
 bool Redriving::match(const Candidate& candidate) {
   if (!id_matches(order_.filter, queue_.id, candidate.lane->number, candidate.fetched.position))
     return false;
-  if (!order_.discard && leaves_duplicates(queue_, candidate.lane->number, order_.filter))
-    return false;
+  if (leaves_duplicates(queue_, candidate.lane->number, order_.filter)) return false;
   // A plan that has counted no faults takes none, whatever its filter.
   facts_.describe_ready(*candidate.lane, candidate.fetched, !has_plan() || plan_.has_faults);
   FaultsLeft left = faults_left_;
@@ -260,7 +259,7 @@ bool Redriving::match(const Candidate& candidate) {
     const bool has_target = !order_.target.empty();
     if (facts_match(order_.filter, queue_, facts_) &&
         !facts_.stays(names_faults(order_.filter) || (has_target && order_.filter.terms().empty()),
-                      !has_target && !order_.discard, left)) {
+                      !has_target, left)) {
       plan_.has_faults = true;
       return true;
     }
@@ -312,12 +311,8 @@ bool Redriving::find_some() {
       ++left_;
       continue;
     }
-    if (order_.discard) {
-      discard(candidate);
-      continue;
-    }
     ++plan_.matched;
-    if (order_.dry_run) count_target(target());
+    if (order_.dry_run) count_target(targets_, target());
   }
   progress_->matched.store(plan_.matched, std::memory_order_relaxed);
   if (resumed_) {
@@ -336,7 +331,7 @@ bool Redriving::find_some() {
     if (!order_.target.empty()) targets_.try_emplace(order_.target, 0);
     if (events_.counted) events_.counted(std::move(targets_));
   }
-  if (order_.dry_run || order_.discard || plan_.matched == 0) {
+  if (order_.dry_run || plan_.matched == 0) {
     stop(RedriveEnd::completed, plan_.matched == 0 ? why_nothing() : "dry run");
     return true;
   }
@@ -346,13 +341,6 @@ bool Redriving::find_some() {
   return true;
 }
 
-void Redriving::discard(Candidate& candidate) {
-  const auto taken = take_out(candidate);
-  if (!taken) return;
-  parts_.dead_letters.end(*candidate.lane, taken->run, EndCause::erased);
-  ++plan_.matched;
-}
-
 std::string Redriving::why_nothing() const {
   if (progress_->skipped.load(std::memory_order_relaxed) == 0)
     return queue_.is_trash() ? "the trash is empty" : "the queue has no ready messages";
@@ -360,10 +348,6 @@ std::string Redriving::why_nothing() const {
   if (!order_.filter.terms().empty()) return "no message matches the filter";
   return "no message has an x-death header from another queue, so none has an origin to go back "
          "to; name a target";
-}
-
-void Redriving::count_target(const std::string& queue) {
-  if (targets_.size() < kRedriveTargetsMax || targets_.contains(queue)) ++targets_[queue];
 }
 
 // -- Moving

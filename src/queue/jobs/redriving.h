@@ -15,8 +15,7 @@ namespace tarry {
 
 /// Moves dead letters back to a queue (retry-spec 38). It first finds them in the order of the
 /// log. Once its plan is durable, it moves them at the requested rate. Each move works like that of
-/// a dead letter with one target, so a message stays here until the target has stored it. An order
-/// to discard drops each match as soon as it is found, and needs no plan.
+/// a dead letter with one target, so a message stays here until the target has stored it.
 class Redriving final : public QueueJob {
  public:
   Redriving(const QueueParts& parts, RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
@@ -60,11 +59,9 @@ class Redriving final : public QueueJob {
     return order_.target.empty() ? std::string(facts_.death.queue) : order_.target;
   }
   uint64_t dealt_with() const { return moved_ + flights_.size() + refused_ + superseded_; }
-  void discard(Candidate& candidate);
   void count_match(const Candidate& candidate);
   bool find_some();
   bool give_up_finding();
-  void count_target(const std::string& queue);
   std::string why_nothing() const;
   bool move_some();
   std::optional<ReadyRun> take_out(const Candidate& candidate);

@@ -32,6 +32,9 @@ class RunningJobs {
 
   /// Returns the causes that earlier jobs have found, so that later ones need not read them again.
   CauseTable& causes();
+  void forget_examples(const ErasedErrors& errors) {
+    if (causes_) causes_->forget_examples(errors);
+  }
   /// Call this when no message is left anywhere in the queue.
   void note_empty() {
     if (causes_ && jobs_.empty()) [[unlikely]]

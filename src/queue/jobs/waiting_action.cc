@@ -42,13 +42,11 @@ WaitingAction::WaitingAction(const QueueParts& parts, WaitingOrder order,
       done_(std::move(done)) {
   queue_.refresh_time();
   asked_ms_ = queue_.now_ceil_ms();
-  for (const std::string& text : order_.ids) {
-    // A malformed id matches no message.
-    if (auto id = WaitingId::parse(text))
-      (id->due_ms == queue_.id.value ? message_ids_ : ids_).insert(*id);
-  }
-  if (order_.filter && !matcher_.emplace(parts_, *order_.filter).entry_decides())
-    sieve_.emplace(parts_, *matcher_);
+  if (!order_.filter) return;
+  by_place_ = *order_.filter;
+  for (MessageId& id : by_place_.ids) id.queue = queue_.id.value;
+  std::ranges::sort(by_place_.ids);
+  if (!matcher_.emplace(parts_, by_place_).entry_decides()) sieve_.emplace(parts_, *matcher_);
 }
 
 bool WaitingAction::step() {
@@ -162,19 +160,9 @@ bool WaitingAction::start() {
 /// Starts the next scan. Returns false if nothing is left to look for.
 bool WaitingAction::scan() {
   if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0)) return false;
-  size_t count = order_.filter || !message_ids_.empty() ? kFilteredScanCount : kScanCount;
-  if (!order_.ids.empty() && message_ids_.empty()) {
-    if (ids_.empty()) return false;
-    // The scan jumps to the next id. Few entries share its millisecond.
-    const uint64_t due_ms = ids_.begin()->due_ms;
-    if (from_.due_ms < due_ms) {
-      from_ = {due_ms, 0};
-      count = 16;
-    }
-  }
   state_ = State::scanning;
   companion()->scan(
-      from_, 0, count,
+      from_, 0, order_.filter ? kFilteredScanCount : kScanCount,
       [this, alive = weak_from_this()](std::vector<DueFound> found, bool whole) {
         if (alive.expired()) return;
         found_ = std::move(found);
@@ -187,11 +175,11 @@ bool WaitingAction::scan() {
         }
         again();
       },
-      sieve_ && order_.ids.empty() ? sieve_->choice() : nullptr);
+      sieve_ ? sieve_->choice() : nullptr);
   return true;
 }
 
-bool WaitingAction::wanted(const DueFound& found) const {
+bool WaitingAction::wanted(const DueFound& found) {
   if (found.sequence > last_sequence_) return false;
   const DueEntry& entry = found.entry;
   if (order_.act == WaitingAct::tidy) return parts_.waiting.is_stale(entry);
@@ -200,18 +188,23 @@ bool WaitingAction::wanted(const DueFound& found) const {
     return kind_of(entry) == DueKind::expire_waiting || parts_.waiting.is_off_clock(entry) ||
            (lane && parts_.expiry.applies_to(*lane));
   }
-  if (!order_.ids.empty())
-    return ids_.contains(waiting_id_of(entry)) ||
-           message_ids_.contains(message_id_of(entry, queue_.id));
+  if (!is_selected(entry)) return false;
+  const bool is_spared = order_.act == WaitingAct::redeliver &&
+                         is_spared_by_retry(order_.filter ? &*order_.filter : nullptr, entry);
+  if (is_spared && !parts_.waiting.is_stale(entry)) ++outcome_.spared.halted;
+  return !is_spared;
+}
+
+bool WaitingAction::is_selected(const DueEntry& entry) const {
   // "Retry all" must not send next month's reminders (job-spec 7).
-  if (entry.planned && !order_.purges &&
-      !(sieve_ && order_.filter && order_.filter->names(MessageState::planned)))
+  if (entry.planned && !order_.purges && !(sieve_ && by_place_.names(MessageState::planned)))
     return false;
-  if (order_.act == WaitingAct::redeliver &&
-      is_spared_by_retry(order_.filter ? &*order_.filter : nullptr, entry))
-    return false;
-  return (!sieve_ || sieve_->has(entry)) &&
-         (!order_.filter || entry_matches(*order_.filter, entry));
+  if (!order_.filter) return true;
+  const auto has_id = [&](uint64_t first_number) {
+    return id_matches(*order_.filter, QueueId{first_number}, entry.lane, entry.position);
+  };
+  return (!sieve_ || sieve_->has(entry)) && entry_matches(by_place_, entry) &&
+         (has_id(queue_.id.value) || has_id(entry.due_ms));
 }
 
 bool WaitingAction::may_expire() const {
@@ -292,10 +285,6 @@ bool WaitingAction::match_some() {
   parts_.work.count_steps(next_ - first, read_bytes);
   if (waits) return false;
   state_ = State::scan;
-  if (!order_.ids.empty()) {
-    // The scan has passed these ids without finding them, so they are no longer waiting.
-    while (!ids_.empty() && ids_.begin()->due_ms < from_.due_ms) ids_.erase(ids_.begin());
-  }
   return true;
 }
 
@@ -306,7 +295,6 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
   for (size_t i = 0; i < taken.size(); ++i) {
     const DueFound& found = taken[i];
     const DueEntry& entry = found.entry;
-    ids_.erase(waiting_id_of(entry));
     if (sieve_) sieve_->take(entry);
     Lane* lane = found.gone ? nullptr : parts_.waiting.lane_of_taken(entry);
     if (!lane) continue;
@@ -321,6 +309,7 @@ void WaitingAction::treat(std::span<DueFound> taken, const std::vector<Read>& fe
         dead_letter(*lane, found, fetched[i]);
         break;
       case WaitingAct::drop:
+      case WaitingAct::erase:
         drop(*lane, entry);
         break;
       case WaitingAct::retime:
@@ -437,6 +426,7 @@ void WaitingAction::move_done(uint64_t token, DeadLetterResult result) {
 
 void WaitingAction::finish() {
   state_ = State::done;
+  if (matcher_) outcome_.spared.large_bodies = matcher_->large_bodies();
   if (!whole_ && !outcome_.error) {
     outcome_.reason = unreadable_waiting_error().text;
   }

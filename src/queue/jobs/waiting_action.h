@@ -2,7 +2,6 @@
 
 #include <functional>
 #include <map>
-#include <set>
 #include <vector>
 
 #include "queue/jobs/message_match.h"
@@ -47,15 +46,14 @@ class WaitingAction final : public QueueJob {
   };
   Companion* companion() const { return parts_.waiting.companion(); }
   bool advance();
-  bool drops_all() const {
-    return order_.act == WaitingAct::drop && order_.ids.empty() && !order_.filter;
-  }
+  bool drops_all() const { return order_.act == WaitingAct::drop && !order_.filter; }
   bool earlier_ones_are_parked();
   bool redelivered_ones_are_back() const;
   bool start();
   bool scan();
   bool match_some();
-  bool wanted(const DueFound& found) const;
+  bool wanted(const DueFound& found);
+  bool is_selected(const DueEntry& entry) const;
   Fetch read(Lane& lane, const Position& position, Read& out) const;
   bool keeps_its_time(const DueEntry& entry, const Read& read) const;
   bool may_expire() const;
@@ -74,6 +72,7 @@ class WaitingAction final : public QueueJob {
   const QueueParts parts_;
   const WaitingOrder order_;
   const std::function<void(WaitingOutcome)> done_;
+  MessageFilter by_place_;  // the order's filter, with the ids that the matcher understands
   std::optional<MessageMatcher> matcher_;
   std::optional<WaitingSieve> sieve_;  // unless the entries alone decide what matches
   State state_ = State::start;
@@ -84,8 +83,6 @@ class WaitingAction final : public QueueJob {
   uint64_t redelivered_ms_ = 0;  // the due time of the last redelivered message; 0 if none
   bool early_pass_ = false;      // the first pass did not wait for the first barrier
   bool second_pass_ = false;
-  std::set<WaitingId> ids_;     // not found yet
-  std::set<WaitingId> message_ids_;  // These tell no due time, so the scan cannot jump to them.
   uint64_t last_sequence_ = 0;  // later entries are not part of the action
   DueKey from_;
   std::vector<DueFound> found_;

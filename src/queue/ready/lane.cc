@@ -308,14 +308,19 @@ void Lane::clear_changes() {
 
 void Lane::set_withdrawn(const Position& position, uint64_t reasons) {
   const bool live = log->live(position);
-  if (reasons == 0 || !live) {
+  if ((reasons & ~kErased) == 0 || !live) {
     if (!withdrawn_.empty()) withdrawn_.get().erase(position_key(position));
     if (live) settle({position, 1}, EndCause::withdrawn);
     return;
   }
   withdrawn_.get().set(position_key(position), reasons);
-  if (reasons == kOut) JobLog(*log).store_end(position);
+  if ((reasons & ~kErased) == kOut) JobLog(*log).store_end(position);
   if (changes_) changes_->push_back({position, 1});
+}
+
+void Lane::mark_erased(const Position& position) {
+  if (const uint64_t reasons = withdrawal_of(position))
+    withdrawn_.get().set(position_key(position), reasons | kErased);
 }
 
 bool Lane::release_withdrawn(const Position& position, uint64_t reason) {

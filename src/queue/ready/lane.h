@@ -183,11 +183,17 @@ class Lane {
 
   static constexpr uint64_t kOut = 1;       // A consumer, a rejection or a move still has it.
   static constexpr uint64_t kUnstored = 2;  // The message that replaces it is not durable yet.
+  static constexpr uint64_t kErased = 4;    // This only hides it, and does not delay its end.
   bool has_withdrawals() const { return !withdrawn_.empty(); }
   uint64_t withdrawal_of(const Position& position) const {
     return withdrawn_.empty() ? 0 : withdrawn_.view().find(position_key(position)).value_or(0);
   }
   bool is_withdrawn(const Position& position) const { return withdrawal_of(position) != 0; }
+  bool is_erased(const Position& position) const {
+    return (withdrawal_of(position) & kErased) != 0;
+  }
+  /// Hides a message from searches, if it is withdrawn.
+  void mark_erased(const Position& position);
   /// Ends a message that is out, as far as `reasons` allow.
   void set_withdrawn(const Position& position, uint64_t reasons);
   /// Removes one of the reasons. Returns false if the message is not withdrawn.

@@ -92,9 +92,7 @@ void Replay::find_some() {
     }
     if (matched_++ == 0) first_match_ = message.offset;
     last_match_ = message.offset;
-    if (order_.dry_run && !order_.replay.exchange &&
-        (targets_.size() < kRedriveTargetsMax || targets_.contains(target())))
-      ++targets_[target()];
+    if (order_.dry_run && !order_.replay.exchange) count_target(targets_, target());
   }
   end_finding();
 }

@@ -63,9 +63,12 @@ bool PageReading::step() {
          (fetch = read(cursor_, end_, found)) == Fetch::ok) {
     has_read_ = true;
     facts_.describe_stored(found);
-    if (id_matches(query_.filter, parts_.queue.id, 0, position_for(found.offset)) &&
-        facts_match(query_.filter, parts_.queue, facts_))
+    if (!id_matches(query_.filter, parts_.queue.id, 0, position_for(found.offset))) continue;
+    if (facts_match(query_.filter, parts_.queue, facts_)) {
       add(found);
+    } else if (large_body_may_match(query_.filter, parts_.queue, facts_)) {
+      ++page_.large_bodies;
+    }
   }
   if (fetch == Fetch::pending) {
     if (auto error = parts_.contents.read_error()) return fail(std::move(*error));
@@ -226,8 +229,6 @@ void StreamActor::start_feed(const FeedOrder& order, uint64_t offset, const Done
 void StreamActor::redrive(RedriveOrder order, std::shared_ptr<RedriveProgress> progress,
                           RedriveEvents events) {
   if (queue_.gone()) return events.ended(RedriveEnd::stopped, queue_.gone_error().text);
-  if (order.discard)
-    return events.ended(RedriveEnd::stopped, "single messages cannot be removed from a stream");
   start(std::make_shared<Replay>(parts_, std::move(order), std::move(progress), std::move(events)));
 }
 

@@ -29,7 +29,7 @@ class WaitingOne : public QueueWorld {
   void drop(const std::string& id) {
     std::optional<WaitingOutcome> outcome;
     on_shard([&] {
-      queue_->act_on_waiting({.act = WaitingAct::drop, .ids = {id}},
+      queue_->act_on_waiting({.act = WaitingAct::drop, .filter = by_ids({id})},
                              [&](WaitingOutcome o) { outcome = std::move(o); });
     });
     wait_until([&] { return outcome.has_value(); });

@@ -118,7 +118,7 @@ TEST_F(Waiting, Rule37_AfterARestartAllIsListedTreatedAndReturnedAsBefore) {
   restart();
   const WaitingPage page = list({.offset = 50, .count = 3});
   EXPECT_EQ(page.total, 60u);
-  EXPECT_EQ(act({.act = WaitingAct::drop, .ids = {page.messages[0].id}}).affected, 1u);
+  EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_ids({page.messages[0].id})}).affected, 1u);
   EXPECT_EQ(delayed(), 59u);
   restart();
   EXPECT_EQ(delayed(), 59u);
@@ -154,7 +154,7 @@ TEST_F(Waiting, Rule37_WhatWaitsLongLeavesMemoryAndIsListedTreatedAndReturnedAll
   EXPECT_EQ(delayed(), 100u);
   const uint64_t bytes = figure(Figure::delayed_bytes);
   const std::string id = list({.offset = 50, .count = 1}).messages[0].id;
-  EXPECT_EQ(act({.act = WaitingAct::drop, .ids = {id}}).affected, 1u);
+  EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_ids({id})}).affected, 1u);
   expected.erase(expected.begin() + 50);
   EXPECT_EQ(figure(Figure::delayed_bytes), bytes - 3);
   seen.clear();
@@ -201,7 +201,8 @@ TEST_F(Waiting, Rule37_RedeliverNowBringsThemAtOnceAndOnlyOnceWithTheirCounter) 
   declare();
   park(4);
   const WaitingPage page = list();
-  EXPECT_EQ(act({.act = WaitingAct::redeliver, .ids = {page.messages[2].id, page.messages[1].id}})
+  EXPECT_EQ(act({.act = WaitingAct::redeliver,
+                 .filter = by_ids({page.messages[2].id, page.messages[1].id})})
                 .affected,
             2u);
   EXPECT_EQ(delayed(), 2u);
@@ -222,14 +223,14 @@ TEST_F(Waiting, Rule37_AnIdIsOfOneWaitOnly) {
   declare();
   park(1);
   const std::string id = list().messages[0].id;
-  EXPECT_EQ(act({.act = WaitingAct::redeliver, .ids = {id}}).affected, 1u);
+  EXPECT_EQ(act({.act = WaitingAct::redeliver, .filter = by_ids({id})}).affected, 1u);
   clock_.advance_ms(5);
   settle(Outcome::nack_requeue, {*get()});
-  EXPECT_EQ(act({.act = WaitingAct::drop, .ids = {id}}).affected, 0u);
+  EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_ids({id})}).affected, 0u);
   EXPECT_EQ(delayed(), 1u);
-  EXPECT_EQ(
-      act({.act = WaitingAct::drop, .ids = {list().messages[0].id, "no id", "1-0-1-99"}}).affected,
-      1u);
+  EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_ids({list().messages[0].id, "1-0-1-99"})})
+                .affected,
+            1u);
   EXPECT_EQ(delayed(), 0u);
 }
 
@@ -246,7 +247,7 @@ TEST_F(Waiting, Rule37_RedeliverNowSurvivesARestart) {
 TEST_F(Waiting, Rule37_DroppedOnesAreGoneAlsoAfterARestart) {
   declare();
   park(3);
-  EXPECT_EQ(act({.act = WaitingAct::drop, .ids = {list().messages[1].id}}).affected, 1u);
+  EXPECT_EQ(act({.act = WaitingAct::drop, .filter = by_ids({list().messages[1].id})}).affected, 1u);
   restart();
   EXPECT_EQ(delayed(), 2u);
   EXPECT_EQ(act({.act = WaitingAct::drop}).affected, 2u);
@@ -260,7 +261,9 @@ TEST_F(Waiting, Rule37_DroppedOnesAreGoneAlsoAfterARestart) {
 TEST_F(Waiting, Rule37_DeadLetterNowGoesThroughTheStageWithReasonRejected) {
   declare();
   park(3);
-  EXPECT_EQ(act({.act = WaitingAct::dead_letter, .ids = {list().messages[0].id}}).affected, 1u);
+  EXPECT_EQ(
+      act({.act = WaitingAct::dead_letter, .filter = by_ids({list().messages[0].id})}).affected,
+      1u);
   ASSERT_EQ(letters_->letters.size(), 1u);
   EXPECT_EQ(letters_->letters[0].body, "m0");
   EXPECT_EQ(letters_->letters[0].reason, DeathReason::rejected);

@@ -1,4 +1,4 @@
-// Commands that retry, postpone, dead-letter or drop the messages that a filter selects.
+// Commands that retry, postpone, dead-letter or erase the messages that a filter selects.
 #include <iostream>
 
 #include "ctl/failures/clusters.h"
@@ -8,29 +8,46 @@ namespace ctl {
 namespace {
 
 struct Action {
-  const char *command, *route, *done, *help, *example;
-  bool takes_dropped = false;
+  const char *command, *route, *verb, *done, *help, *example;
+  bool takes_letters = false;
 };
 
 constexpr Action kRetryAction{
     "retry_messages",
     "retry",
+    "retry",
     "started to retry",
     "Retries waiting messages now, and sends dead, dropped or discarded ones back to their queues",
     "--cause 9f3a01bc77d2 --rate 100 --dry-run\n"
-    "  tarrymqctl retry_messages --queue payments --state dropped",
+    "  tarrymqctl retry_messages --queue payments --state dropped_only",
     true};
-constexpr Action kPostponeAction{"postpone_messages", "postpone", "postponed",
-                                 "Makes waiting messages wait longer", "--queue mail --for 2h"};
-constexpr Action kDeadLetterAction{"dead_letter_messages", "dead-letter", "dead-lettered",
+constexpr Action kPostponeAction{"postpone_messages",
+                                 "postpone",
+                                 "postpone",
+                                 "postponed",
+                                 "Makes waiting messages wait longer",
+                                 "--queue mail --state waiting --for 2h"};
+constexpr Action kDeadLetterAction{"dead_letter_messages",
+                                   "dead-letter",
+                                   "dead-letter",
+                                   "dead-lettered",
                                    "Dead-letters waiting messages now",
                                    "--queue payments --error CardDeclined"};
 constexpr Action kDropAction{
     "drop_messages",
     "drop",
-    "dropped",
-    "Erases waiting, dead, dropped or discarded messages for good; they do not go to the trash",
+    "erase",
+    "erased",
+    "Erases the messages in the given states for good; they do not go to the trash",
     "--state dead --age-min 30d",
+    true};
+constexpr Action kEraseAction{
+    "erase_messages",
+    "erase",
+    "erase",
+    "erased",
+    "Erases a person's messages in every state, and their error texts in the timeline",
+    "--header customer --value c42 --dry-run",
     true};
 
 struct ActionOptions {
@@ -40,54 +57,113 @@ struct ActionOptions {
   bool all = false, dry_run = false, wait = false;
 };
 
-Json action_body(const ActionOptions& o) {
+bool is(const Action& action, const Action& other) {
+  return std::string_view(action.route) == other.route;
+}
+
+Json action_body(const Action& action, const ActionOptions& o) {
   Json body = o.body, filter = o.filter;
   if (!o.ids.empty()) filter["id"] = o.ids;
+  if (is(action, kEraseAction) && filter.size() == filter.count("state"))
+    throw Failure{kExitUsage, "select the messages with ids, or a condition other than the state"};
   if (o.all != filter.empty())
     throw Failure{kExitUsage, "select the messages either with ids or a filter, or with --all"};
-  if (o.all)
+  if (o.all) {
     body["all"] = true;
-  else
-    body["filter"] = filter;
+  } else {
+    // See refuse_held_letters().
+    body["filter"] =
+        action.takes_letters && !is(action, kEraseAction) ? filter : list_filter(filter);
+  }
   return body;
 }
 
-uint64_t matched_in(const Json& answer) {
-  return number_at(answer, "matched.waiting") + number_at(answer, "matched.dead") +
-         number_at(answer, "matched.dropped") + number_at(answer, "matched.planned") +
-         number_at(answer, "matched.discarded");
+/// Adds up the counts by state in `matched` or `left`.
+uint64_t sum_at(const Json& answer, const char* key) {
+  uint64_t sum = 0;
+  for (const Json& count : at_path(answer, key)) sum += count.get<uint64_t>();
+  return sum;
+}
+
+/// --queue also selects the dead letters that the queue holds for other queues, but a retry or a
+/// drop takes those only by --stored-in. Without such letters, both readings select the same.
+void refuse_held_letters(Session& session, const std::string& route, Json body) {
+  const std::string queue = text_at(body, "filter.queue");
+  if (queue.empty() || body["filter"].value("stored_in", queue) != queue) return;
+  body["filter"]["stored_in"] = queue;
+  body["dry_run"] = true;
+  const uint64_t held = number_at(session.client().send("POST", route, body), "left_stored");
+  if (held == 0) return;
+  throw Failure{kExitRefused, "nothing was changed: --queue also selects " +
+                                  counted(held, "dead letter") + " that '" + queue +
+                                  "' holds for other queues; to take what it holds, name it with "
+                                  "--stored-in instead"};
 }
 
 /// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
-void confirm_action(Session& session, const std::string& vhost, const std::string& action,
-                    Json& body) {
+/// An erasure is not narrowed, because a message that fails meanwhile must not escape it.
+void confirm_action(Session& session, const std::string& vhost, const Action& action, Json& body) {
   Json trial = body;
   trial["dry_run"] = true;
-  const Json plan = session.client().send("POST", path("messages", vhost, action), trial);
-  const uint64_t count = matched_in(plan);
+  const Json plan = session.client().send("POST", path("messages", vhost, action.route), trial);
+  const uint64_t count = sum_at(plan, "matched");
   session.say(text_at(plan, "summary"));
-  if (count > 0) {
+  if (count > 0 || is(action, kEraseAction)) {
     say_problems(session, plan);
-    session.confirm(
-        [&] { return action + " " + counted(count, "message") + " in vhost '" + vhost + "'"; });
+    session.confirm([&] {
+      return action.verb + (" " + counted(count, "message")) + " in vhost '" + vhost + "'" +
+             (is(action, kEraseAction) ? ", and the error texts that the filter selects" : "");
+    });
   }
+  if (is(action, kEraseAction)) return;
   body.erase("all");
   body["filter"]["failed_before"] = plan.at("at");
 }
 
-/// The sentences behind the first one of its reason say what is left to do.
-void say_what_is_left(Session& session, const Json& redrive) {
-  const std::string reason = text_at(redrive, "reason");
-  const size_t end = reason.find(". ");
-  if (text_at(redrive, "state") == "completed" && end != std::string::npos)
-    session.say(cell(reason.substr(end + 2)));
+/// Says how the redrives go on. Returns false if one that it has waited for has left messages.
+bool follow_redrives(Session& session, const Json& answer, bool waits) {
+  const uint64_t dead = number_at(answer, "matched.dead"),
+                 dropped =
+                     number_at(answer, "matched.dropped") + number_at(answer, "matched.discarded");
+  const auto say = [&](const std::string& line) {
+    if (session.format() == Format::table) session.say(line);
+  };
+  std::vector<Json> ends;
+  bool moved_all = true;
+  for (const Json& id : answer.at("redrives")) {
+    if (!waits) {
+      say("tarrymqctl redrive_status " + cell(id) + " shows the progress");
+      continue;
+    }
+    const Json& end = ends.emplace_back(wait_for_redrive(session, id, dead + dropped));
+    say("redrive " + cell(id) + " moved " +
+        counted(number_at(end, "moved"), dropped > 0 ? "message" : "dead letter"));
+    // The sentences behind the first one of its reason say what is left to do.
+    const std::string reason = text_at(end, "reason");
+    if (const size_t at = reason.find(". ");
+        text_at(end, "state") == "completed" && at != std::string::npos)
+      say(cell(reason.substr(at + 2)));
+    moved_all &= !reason.contains("This leaves");
+  }
+  for (const Json& end : ends) require_completed(end);
+  return moved_all;
+}
+
+/// Says what the same conditions would select in the states that the filter leaves out.
+void explain_no_match(Session& session, const std::string& vhost, const Action& action,
+                      const ActionOptions& o) {
+  name_unknown_queues(session, {vhost}, o.filter);
+  if (!o.ids.empty() || names_state(o.filter, "any") ||
+      (is(action, kEraseAction) && !o.filter.contains("state")))
+    return;
+  if (action.takes_letters) point_to_trash(session, {vhost}, o.filter);
+  point_to_planned(session, {vhost}, o.filter);
 }
 
 /// An undo fails if it finds none of its messages, even without --expect.
 void require_expected(const Action& action, const ActionOptions& o, uint64_t matched) {
   const std::string reason = text_at(o.filter, "reason");
-  const bool is_undo = action.route == std::string_view(kRetryAction.route) &&
-                       (reason == "purged" || reason == "deleted");
+  const bool is_undo = is(action, kRetryAction) && (reason == "purged" || reason == "deleted");
   if (matched >= std::max<uint64_t>(o.expect, is_undo ? 1 : 0)) return;
   std::string text = o.expect == 0 ? "found none of the messages"
                                    : "found " + std::to_string(matched) + " of " +
@@ -101,53 +177,41 @@ void require_expected(const Action& action, const ActionOptions& o, uint64_t mat
 }
 
 void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {
-  Json body = action_body(o);
+  Json body = action_body(action, o);
+  const std::string route = path("messages", vhost, action.route);
+  refuse_held_letters(session, route, body);
   const bool asks = !o.dry_run && session.asks() && o.ids.size() != 1;
-  if (asks) confirm_action(session, vhost, action.route, body);
+  if (asks) confirm_action(session, vhost, action, body);
   body["dry_run"] = o.dry_run;
-  Json answer = session.client().send("POST", path("messages", vhost, action.route), body);
+  Json answer = session.client().send("POST", route, body);
+  const bool is_complete = answer.value("complete", true);
   if (session.format() == Format::json) {
     print_object(answer, Format::json);
   } else {
-    if (!asks) std::cout << cell(answer["summary"]) << "\n";
+    if (!asks || !is_complete || is(action, kEraseAction))
+      std::cout << cell(answer["summary"]) << "\n";
     std::cout << (o.dry_run
                       ? "this was a dry run, and nothing was changed"
                       : action.done + (" " + counted(number_at(answer, "affected"), "message")))
               << "\n";
   }
   std::cout.flush();
-  if (matched_in(answer) == 0) name_unknown_queues(session, {vhost}, o.filter);
-  if (action.takes_dropped && o.ids.empty() && matched_in(answer) == 0)
-    point_to_trash(session, {vhost}, o.filter);
-  if (o.ids.empty() && matched_in(answer) == 0) point_to_planned(session, {vhost}, o.filter);
-  const auto none_found = [&] {
-    const std::string states = action.takes_dropped ? "waiting, dead or dropped" : "waiting";
-    return no_such_message(
-        o.ids.front(), "the delayed_* commands, or take the id from list_messages",
-        states + (o.filter.empty() ? " message" : " message that fits the filter"));
-  };
-  if (o.filter.empty()) warn_of_missing(session, o.ids, matched_in(answer));
-  if (o.dry_run && !o.ids.empty() && matched_in(answer) == 0) session.say(none_found().line);
-  if (o.dry_run) return say_problems(session, answer);
-  const std::string problems = joined(answer["problems"], "; ");
-  const uint64_t dead = number_at(answer, "matched.dead"),
-                 dropped =
-                     number_at(answer, "matched.dropped") + number_at(answer, "matched.discarded");
-  std::vector<Json> ends;
-  for (const Json& id : answer["redrives"]) {
-    if (o.wait) ends.push_back(wait_for_redrive(session, id, dead + dropped));
-    if (session.format() == Format::table) {
-      session.say(o.wait ? "redrive " + cell(id) + " moved " +
-                               counted(number_at(ends.back(), "moved"),
-                                       dropped > 0 ? "message" : "dead letter")
-                         : "tarrymqctl redrive_status " + cell(id) + " shows the progress");
-      if (o.wait) say_what_is_left(session, ends.back());
-    }
+  const uint64_t matched = sum_at(answer, "matched"), selected = matched + sum_at(answer, "left");
+  if (selected == 0) explain_no_match(session, vhost, action, o);
+  if (o.filter.empty()) warn_of_missing(session, o.ids, selected);
+  const bool moved_all = follow_redrives(session, answer, o.wait);
+  if (const std::string problems = joined(answer["problems"], "; "); !problems.empty())
+    throw Failure{kExitRefused, problems};
+  if (!is_complete || !moved_all)
+    throw Failure{kExitRefused, "this does not take all that the filter selects"};
+  if (!o.ids.empty() && selected == 0) {
+    const Failure none =
+        no_such_message(o.ids.front(), "the delayed_* commands, or take the id from list_messages",
+                        o.filter.empty() ? "message" : "message that fits the filter");
+    if (!o.dry_run) throw none;
+    session.say(none.line);
   }
-  for (const Json& end : ends) require_completed(end);
-  if (!problems.empty()) throw Failure{kExitRefused, problems};
-  if (!o.ids.empty() && matched_in(answer) == 0) throw none_found();
-  require_expected(action, o, matched_in(answer));
+  if (!o.dry_run) require_expected(action, o, matched);
 }
 
 void add_retry_options(CLI::App& command, ActionOptions& o) {
@@ -182,8 +246,9 @@ void add_action_commands(CLI::App& app, Session& session) {
                                act(session, vhost, action, *o);
                              });
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
-    command->add_flag("--all", o->all,
-                      "Select all such messages in the vhost, except planned ones and the trash");
+    if (!is(action, kEraseAction))
+      command->add_flag("--all", o->all,
+                        "Select all waiting messages and dead letters in the vhost");
     command->add_flag("--dry-run", o->dry_run, "Only say what would happen");
     add_filter_options(*command, o->filter);
     add_example(*command, std::string("  tarrymqctl ") + action.command + " " + action.example);
@@ -196,6 +261,9 @@ void add_action_commands(CLI::App& app, Session& session) {
       ->check(with_unit());
   add(kDeadLetterAction);
   add(kDropAction);
+  add(kEraseAction)
+      ->get_option("--state")
+      ->description("Repeat it for several; the default is any");
 }
 
 }  // namespace ctl

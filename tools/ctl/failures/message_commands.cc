@@ -105,8 +105,9 @@ void say_due(const Session& session, uint64_t due) {
 }
 
 void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions& o, Json rows) {
-  uint64_t dropped = 0, due = 0;
+  uint64_t dropped = 0, due = 0, only_elsewhere = 0;
   for (Json& row : rows) {
+    only_elsewhere += number_at(row, "failed_waiting") + number_at(row, "dead") == 0 ? 1U : 0U;
     dropped += number_at(row, "dropped");
     row.update({{"waiting", number_at(row, "failed_waiting")},
                 {"held_back", number_at(row, "failed_due")}});
@@ -125,6 +126,9 @@ void print_causes(Session& session, const VhostFilter& vhosts, const ReadOptions
   if (dropped > 0 && !shows_dropped)
     session.say("the trash has " + counted(dropped, "message") +
                 " with these causes, which --state dropped counts");
+  if (only_elsewhere > 0 && !output_columns() && !shows_dropped)
+    session.say(counted(only_elsewhere, "cause") +
+                " with 0 waiting and 0 dead: all such messages are due or in the trash");
 }
 
 void list_failures(Session& session, const VhostFilter& vhosts, const ReadOptions& o) {
@@ -332,6 +336,14 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
         return std::cout.good();
       });
   if (!std::cout.flush()) throw Failure{kExitRefused, "cannot write the output"};
+  // Only a list can tell what was not searched, and only its count finds the large bodies.
+  Json probe = filter;
+  probe.update(
+      {{"limit", 0}, {"skip_counts", !filter.contains("body") && !filter.contains("text")}});
+  const Json page = session.client().try_get(path_in(vhosts, "messages"), query_of(probe));
+  for (const char* key : {"problems", "unsearched"}) {
+    for (const Json& sentence : at_path(page, key)) session.warn(cell(sentence));
+  }
   name_hidden_states(session, vhosts, filter, lines <= 0);
 }
 
@@ -383,10 +395,6 @@ void add_message_commands(CLI::App& app, Session& session) {
       ->check(one_of({"jsonl", "csv"}));
   add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
   for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
-  for (CLI::App* command : {causes, list, save, find}) {
-    command->get_option("--queue")->description(
-        "The queue in which the message failed, or the one that holds it");
-  }
   causes->get_option("--state")->description(
       "Repeat it for several; the default is waiting, dead and dropped");
 }

@@ -19,10 +19,10 @@ struct FilterOption {
 };
 
 constexpr FilterOption kFilterOptions[] = {
-    {"queue", FilterValue::text, "The queue in which the message failed, or in which it is ready"},
+    {"queue", FilterValue::text, "The queue in which the message failed, or the one that holds it"},
     {"stored_in", FilterValue::text, "The queue that holds it, such as a dead-letter queue"},
     {"state", FilterValue::states,
-     "Repeat it for several; dropped and discarded are the trash, and the default is waiting and "
+     "Repeat it for several; dropped alone is the whole trash, and the default is waiting and "
      "dead"},
     {"cause", FilterValue::texts,
      "An id or a whole name from list_failures; repeat it for several"},
@@ -70,8 +70,8 @@ CLI::Option* add_filter_option(CLI::App& command, Json& filter, const FilterOpti
           add_stored<std::vector<std::string>>(command, name, filter, row)->allow_extra_args(false);
       return row.value == FilterValue::texts
                  ? option
-                 : option->check(one_of({"waiting", "dead", "dropped", "discarded", "planned",
-                                         "ready", "unacked", "any"}));
+                 : option->check(one_of({"waiting", "dead", "dropped", "dropped_only", "discarded",
+                                         "planned", "ready", "unacked", "any"}));
     }
     case FilterValue::number:
       return add_stored<int64_t>(command, name, filter, row);
@@ -134,7 +134,9 @@ void say_problems(const Session& session, const Json& answer) {
 
 bool names_state(const Json& filter, const char* state) {
   const Json states = at_path(filter, "state");
-  return std::find(states.begin(), states.end(), state) != states.end();
+  return std::any_of(states.begin(), states.end(), [&](const Json& one) {
+    return one == state || one == std::string(state) + "_only";
+  });
 }
 
 void add_task_column(const Json& messages, std::vector<std::string>& columns) {
@@ -217,6 +219,9 @@ uint64_t for_each_page(Session& session, const VhostFilter& vhosts, const Json& 
       if (problems.insert(cell(problem)).second)
         std::cerr << "tarrymqctl: warning: messages may be missing: "
                   << cell(session.about(cell(problem))) << "\n";
+    }
+    for (const Json& sentence : page["unsearched"]) {
+      if (!asked.contains("cursor")) session.warn(cell(sentence));
     }
     if (page["next"].is_null()) break;
     asked["cursor"] = page["next"];

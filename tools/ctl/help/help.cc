@@ -19,7 +19,8 @@ Usage: tarrymqctl [--uri http://USER:PASSWORD@HOST:15672] [-p VHOST] COMMAND ...
   find            Searches all stored messages for a text
   show_message    Shows a message with its attempts, its error and its body
   retry_messages  Retries waiting or dead messages now
-  drop_messages   Deletes waiting or dead messages for good
+  drop_messages   Erases messages for good
+  erase_messages  Erases a person's messages in every state
   pause_queue     Stops the deliveries of a queue
   resume_queue    Starts them again
   protect         Gives queues retries, a circuit breaker and dead-lettering

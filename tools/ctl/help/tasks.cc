@@ -68,6 +68,8 @@ constexpr Task kTasks[] = {
     {"Get back the jobs of a queue that was purged or deleted",
      "retry_messages --queue orders --state discarded --dry-run", "docs/dead-letters.md",
      "trash, undo, undelete, restore, recover"},
+    {"Erase a person's data", "erase_messages --header customer --value c42 --dry-run",
+     "docs/on-call.md", "gdpr, privacy, forget, customer, personal"},
     {"Test failing jobs in CI without waiting", "protect '^orders$' --max 10ms --off breaker",
      "docs/testing.md", "testing, tests"},
     {"Use Celery, Spring, Symfony or another framework", "protect '^celery$' --framework celery",

@@ -1,13 +1,16 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
+#include <memory>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 
 #include "tarrymq/broker/management.h"
-#include "tarrymq/queue/failures.h"
+#include "tarrymq/queue/erasure.h"
 #include "tarrymq/queue/trash.h"
 
 namespace tarry {
@@ -35,13 +38,21 @@ struct CauseList {
   std::vector<TrashFinding> trash{};  // The causes of one queue come without them.
 };
 
+/// Says where matches may be that a search has not seen.
+struct Unsearched {
+  uint64_t unreadable = 0;    // as in CauseList
+  uint64_t exclusive = 0;     // queues
+  uint64_t large_bodies = 0;  // as in Spared
+  std::vector<std::string> streams{};
+};
+
 /// A page of the messages in several queues that match a filter.
 struct MessagePage {
   std::vector<FoundMessage> messages;
   std::optional<MessageKey> next;  // as in SearchResult
   MatchCounts counts;
   std::vector<std::string> problems;  // They say which queues could not be searched.
-  uint64_t unreadable = 0;            // as in CauseList
+  Unsearched unsearched{};
 };
 
 /// Answers to requests that have nothing to do with the trash do not mention it.
@@ -49,8 +60,34 @@ inline bool shows_dropped(const MessageFilter& filter, const MatchCounts& counts
   return counts.dropped > 0 || (filter.ids.empty() && filter.names(MessageState::dropped));
 }
 
-/// Dead letters are redriven by `redeliver` and discarded by `drop`, and so are dropped messages if
-/// the filter names them. The other acts leave both.
+/// What an erasure has learnt of its messages. The records of their vhost must no longer tell it.
+struct Erased {
+  std::string vhost;
+  ErasedErrors errors{};
+  std::set<std::string> living_causes{};  // the ids of those that other messages still have
+  std::vector<std::string> values{};      // of the filter's conditions on a message's content
+  std::function<bool(std::string_view queue)> may_read{};  // It takes no lock.
+
+  bool ends_cause(const std::string& id, std::string_view cause) const;
+  /// Returns true if this term of an earlier filter tells something of the erased messages.
+  bool tells(std::string_view key, std::string_view value) const;
+};
+
+/// Counts the incidents that an erasure has rewritten, and those of them that were published.
+struct RewrittenIncidents {
+  uint64_t count = 0, published = 0;
+};
+
+/// What an erasure needs from the monitor. Any thread may call these.
+struct ErasureHelp {
+  /// Runs work that looks at every queue, on a thread that is no shard.
+  std::function<void(std::function<void()>)> later = [](const auto& work) { work(); };
+  /// Answers once the store has been given the rewritten incidents.
+  std::function<void(std::shared_ptr<const Erased>, std::function<void(RewrittenIncidents)>)>
+      rewrite_incidents = [](const auto&, const auto& done) { done({}); };
+};
+
+/// Retry-spec 49 says what each action takes.
 struct FailureOrder {
   WaitingAct act = WaitingAct::redeliver;
   MessageFilter filter{};
@@ -59,10 +96,25 @@ struct FailureOrder {
   uint32_t delay_ms = 0;
   bool dry_run = false;
   bool or_held = false;  // as in SearchQuery
+  /// Limits the order to what waits in this queue. Nothing is counted first, so there is no dry
+  /// run. What that queue refuses is the error of the whole order, and ids may be WaitingIds.
+  std::optional<std::string> waiting_in{};
+  ErasureHelp help{};
+};
+
+/// Why an action leaves a message that its filter selects.
+enum class Stays : uint8_t {
+  needless,     // It already is what the action would make of it. Only this one is no failure.
+  wrong_state,  // The action takes none in that state.
+  with_consumer,
+  moving,
+  halted,     // as in Spared
+  duplicate,  // likewise
+  delayed,    // It waits in a delayed exchange, and the filter lacks its id.
 };
 
 struct FailureOutcome {
-  MatchCounts matched;
+  MatchCounts matched;                     // without those that are left
   uint64_t at_ms = 0;                      // The matches had failed before this broker time.
   uint64_t affected = 0, failed = 0;       // A redrive counts as affected when it has started.
   std::map<std::string, uint64_t> failed_in;  // the matches, by the queue in which they failed
@@ -70,10 +122,17 @@ struct FailureOutcome {
   std::map<std::string, uint64_t> queues;
   std::vector<uint64_t> redrives;
   std::vector<std::string> problems;
-  uint64_t unreadable = 0;  // as in CauseList
-  FaultsLeft left{};
+  std::map<std::pair<Stays, MessageState>, uint64_t> left{};
+  FaultsLeft faults_left{};
+  std::vector<std::string> streams{};  // They hold matches, which cannot be erased.
+  Unsearched unsearched{};
   /// The dead letters that are no matches only because the filter's `queue` merely holds them.
   uint64_t left_held = 0;
+  RewrittenIncidents incidents{};
+
+  void leave(Stays why, MessageState state, uint64_t count) {
+    if (count > 0) left[{why, state}] += count;
+  }
 };
 
 /// Failed messages across queues (retry-spec 46 to 49). Each operation covers the queues that the
@@ -88,7 +147,8 @@ class FailureOperations {
   virtual void search(const Login& login, std::string vhost, SearchQuery query,
                       Answer<MessagePage> answer) = 0;
   /// Counts the matches, and then acts on one queue after the other. What one of them refuses is a
-  /// problem in the outcome, and the others go on.
+  /// problem in the outcome, and the others go on. It fails before any change if it would take
+  /// messages in a state that the filter allows but does not name.
   virtual void act(const Login& login, std::string vhost, FailureOrder order,
                    Answer<FailureOutcome> answer) = 0;
 };

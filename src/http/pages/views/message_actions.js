@@ -45,6 +45,7 @@ function Action({ close, action, vhost, filter, matched }) {
   const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
   // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
   const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0).concat(named_states(filter, matched)) };
+  if (taken.state.join() === 'dropped') taken.state = ['dropped_only'];   // Alone, that state is the whole trash.
   const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
     : { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
   const route_in = (name) => path`messages/${name}/${action}`;

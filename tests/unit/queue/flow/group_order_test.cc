@@ -255,7 +255,7 @@ class Strict : public FlowWorld {
     return list;
   }
   static WaitingOrder on_halted(WaitingAct what, bool halted = true) {
-    WaitingOrder order{what, {}, MessageFilter{}};
+    WaitingOrder order{what, MessageFilter{}};
     order.filter->halted = halted;
     return order;
   }
@@ -308,7 +308,7 @@ TEST_F(Strict, F13_ARedeliveredMessageThatFailsHaltsAgain) {
   EXPECT_EQ(figure(Figure::halted), 0u);
   nack("a1");
   EXPECT_EQ(waits(), "a1/2!");
-  EXPECT_EQ(act({WaitingAct::redeliver, {waiting().messages.at(0).id}}), 1u);
+  EXPECT_EQ(act({WaitingAct::redeliver, by_ids({waiting().messages.at(0).id})}), 1u);
   EXPECT_EQ(seen(), "a1/2");
   EXPECT_EQ(ack("a1"), "a2");
 }
@@ -351,7 +351,7 @@ TEST_F(Strict, F13_AHaltHasNoDueTime) {
     EXPECT_EQ(waiting().last_due_ms, now() + 700);
     EXPECT_EQ(waiting({.due_before_ms = now() + kDelayMsMax}).matching, 2u);
   }
-  WaitingOrder later{WaitingAct::drop, {}, MessageFilter{}};
+  WaitingOrder later{WaitingAct::drop, MessageFilter{}};
   later.filter->due_after_ms = now() + 500;
   EXPECT_EQ(act(later), 1u);
   EXPECT_EQ(figure(Figure::last_due_ms), now() + 300);

@@ -70,7 +70,7 @@ class PlannedJobs : public FlowWorld {
     settle_down();
   }
   /// Waits for the barrier, and so for the jobs that have begun.
-  void settle_down() { act({.act = WaitingAct::drop, .ids = {"none"}}); }
+  void settle_down() { act({.act = WaitingAct::drop, .filter = by_ids({"1-0-1-99999"})}); }
   void step(int64_t ms) {
     clock_.step_system_ms(ms);
     advance(1000);

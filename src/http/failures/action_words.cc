@@ -1,0 +1,238 @@
+#include "http/failures/action_words.h"
+
+#include <algorithm>
+
+#include "http/api/common.h"
+#include "tarrymq/runtime/duration.h"
+#include "tarrymq/runtime/text.h"
+
+namespace tarry::http {
+namespace {
+
+std::string matches_text(MatchCounts matched) {
+  if (const uint64_t unacked = std::exchange(matched.unacked, 0)) {
+    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
+           counted(unacked, "unacknowledged message matches.", "unacknowledged messages match.");
+  }
+  if (const uint64_t ready = std::exchange(matched.ready, 0)) {
+    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
+           counted(ready, "ready message matches.", "ready messages match.");
+  }
+  if (const uint64_t dropped =
+          std::exchange(matched.dropped, 0) + std::exchange(matched.discarded, 0)) {
+    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
+           counted(dropped, "message in the trash matches.", "messages in the trash match.");
+  }
+  if (const uint64_t planned = std::exchange(matched.planned, 0)) {
+    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
+           counted(planned, "planned message matches.", "planned messages match.");
+  }
+  if (matched.waiting + matched.dead == 0) return "No message matches.";
+  if (matched.waiting == 0)
+    return counted(matched.dead, "dead letter matches.", "dead letters match.");
+  if (matched.dead + matched.last_attempt == 0)
+    return counted(matched.waiting, "waiting message matches.", "waiting messages match.");
+  const std::string text =
+      matched.dead == 0
+          ? counted(matched.waiting, "matches", "match")
+          : counted(matched.waiting, "waiting message and ", "waiting messages and ") +
+                counted(matched.dead, "dead letter match", "dead letters match");
+  if (matched.last_attempt == 0) return text + ".";
+  if (matched.waiting + matched.dead == 1) return text + ", and it is on its last attempt.";
+  return text + ", and " +
+         counted(matched.last_attempt, "is on its last attempt.", "are on their last attempt.");
+}
+
+std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
+  std::string text;
+  if (matched.waiting > 0 && order.reset_budget.value_or(false)) {
+    text += " Waiting messages are retried early, with a fresh budget.";
+  } else if (matched.waiting > 0) {
+    text += " Waiting messages are retried early, and each failure uses up an attempt.";
+  }
+  if (matched.planned > 0) text += " Planned messages are sent before their time.";
+  if (matched.dead + matched.dropped > 0) {
+    text += matched.dropped == 0 ? " Dead letters"
+            : matched.dead == 0  ? " Dropped messages"
+                                 : " Dead letters and dropped messages";
+    text += " go back to the queue in which they died, ";
+    text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
+  }
+  if (matched.discarded > 0) text += " Discarded messages go back to the end of their queue.";
+  if (!order.rate) return text;
+  const double seconds = static_cast<double>(matched.sum()) / *order.rate;
+  const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
+  return text + " At this rate it takes about " + rough_duration_text(whole * 1000) + ".";
+}
+
+std::string left_held_text(const MessageFilter& filter, uint64_t count) {
+  if (count == 0) return "";
+  return " This leaves " + counted(count, "dead letter", "dead letters") + " that '" +
+         filter.queue.value_or("") +
+         "' holds for other queues. To take what it holds, name it as stored_in (--stored-in) "
+         "instead of queue.";
+}
+
+std::string why_no_match(const FailureOrder& order) {
+  const MessageFilter& filter = order.filter;
+  std::string text;
+  if (filter.queue && !order.or_held)
+    text += " The queue is the one in which a message failed, by its whole name.";
+  if (filter.message_id && !filter.allows(MessageState::planned))
+    text += " A job that waits for its due time needs the state planned.";
+  if (filter.names(MessageState::dropped) && !filter.allows(MessageState::discarded))
+    text += " What a user has purged, deleted or let expire needs the state discarded.";
+  if (!filter.cause_ids.empty()) text += " A cause needs its whole id or name.";
+  if (filter.error)
+    text += " An error is a text that a consumer has sent; a crash has only a cause.";
+  if (filter.error || filter.body || filter.text) text += " Upper and lower case differ.";
+  return text;
+}
+
+/// A filter may match in a queue that nobody had in mind.
+std::string places_text(const std::map<std::string, uint64_t>& failed_in, const char* verb) {
+  constexpr size_t kNamedMax = 5;
+  if (failed_in.size() < 2) return "";
+  std::string text;
+  size_t named = 0;
+  for (const auto& [queue, count] : failed_in) {
+    if (named++ == kNamedMax) return text + ", and in other queues.";
+    text += (named == 1                  ? std::string(" They ") + verb + " in '"
+             : named == failed_in.size() ? " and '"
+                                         : ", '") +
+            queue + "' (" + std::to_string(count) + ")";
+  }
+  return text + ".";
+}
+
+std::string consequence_text(const FailureOrder& order, const MatchCounts& matched) {
+  if (order.act == WaitingAct::redeliver) return retry_text(order, matched);
+  if (order.act == WaitingAct::postpone)
+    return " No retry comes for at least " + duration_text(order.delay_ms) + ".";
+  if (order.act == WaitingAct::dead_letter)
+    return " Each goes to the dead-letter exchange of its queue, without another attempt.";
+  std::string text = " What is erased cannot be brought back.";
+  if (matched.unacked > 0) {
+    text +=
+        " An unacknowledged message never comes back, whatever its worker answers, but that "
+        "worker still has its copy, and the broker's files keep theirs until then.";
+  }
+  return text;
+}
+
+std::string messages_in(MessageState state, uint64_t count) {
+  if (state == MessageState::dead) return counted(count, "dead letter", "dead letters");
+  return std::to_string(count) + " " +
+         (state == MessageState::unacked ? "unacknowledged" : message_state_name(state)) +
+         (count == 1 ? " message" : " messages");
+}
+
+const char* why_left(WaitingAct act, Stays why) {
+  switch (why) {
+    case Stays::needless:
+      return act == WaitingAct::redeliver ? ", for which no retry is needed." : " dead.";
+    case Stays::wrong_state:
+      return ", because this action takes only waiting and planned messages. The state waiting "
+             "selects none of the others.";
+    case Stays::with_consumer:
+      return act == WaitingAct::drop
+                 ? " that a worker holds. Repeat this later, or use erase_messages."
+                 : " that a consumer holds. Repeat this when it has answered.";
+    case Stays::moving:
+      return " on the way to another queue or to the trash. Repeat this in a moment.";
+    case Stays::halted:
+      return " whose due time cannot be read. Such a job needs its id or the filter halted.";
+    case Stays::duplicate:
+      return ", because a duplicate needs its id or the reason duplicate.";
+    case Stays::delayed:
+      break;
+  }
+  return " in a delayed exchange, of which this action takes a message only by its id.";
+}
+
+/// Returns "stream 'a'" or "streams 'a', 'b'".
+std::string streams_named(const std::vector<std::string>& streams) {
+  std::string names;
+  for (const std::string& name : streams) add_listed(names, "'" + name + "'");
+  return (streams.size() == 1 ? "stream " : "streams ") + names;
+}
+
+std::string erasure_text(const FailureOutcome& outcome) {
+  std::string text;
+  if (outcome.incidents.count > 0) {
+    text += " The error text is removed from " +
+            counted(outcome.incidents.count, "incident.", "incidents.");
+  }
+  if (outcome.incidents.published > 0) {
+    text +=
+        " Messages to the incident_exchange may have told it. Erase those that are still "
+        "stored by a text, in their vhost.";
+  }
+  if (const uint64_t count = outcome.unsearched.exclusive) {
+    text += " This did not search " + counted(count, "exclusive queue", "exclusive queues") +
+            ", whose messages end with their connection.";
+  }
+  return text;
+}
+
+}  // namespace
+
+std::vector<std::string> unsearched_sentences(const Unsearched& unsearched) {
+  std::vector<std::string> sentences;
+  if (const uint64_t count = unsearched.large_bodies) {
+    sentences.push_back(counted(count, "message has a body", "messages have bodies") +
+                        " above large_message_bytes, which cannot be searched. Select by a header "
+                        "or an id instead.");
+  }
+  if (!unsearched.streams.empty()) {
+    sentences.push_back("There may be matches in " + streams_named(unsearched.streams) +
+                        ", which read_stream can search.");
+  }
+  return sentences;
+}
+
+std::string left_text(const FailureOrder& order, const FailureOutcome& outcome) {
+  std::string text;
+  for (const auto& [what, count] : outcome.left)
+    text += " This leaves " + messages_in(what.second, count) + why_left(order.act, what.first);
+  text += outcome.faults_left.text();
+  if (!outcome.streams.empty()) {
+    text += " This leaves the matches in " + streams_named(outcome.streams) +
+            ", because a stream cannot erase single messages. Use trim_stream, wait for its "
+            "retention, or delete it.";
+  }
+  for (const std::string& sentence : unsearched_sentences(outcome.unsearched))
+    text += " " + sentence;
+  if (const uint64_t count = outcome.unsearched.unreadable)
+    text += " You may not read " + counted(count, "queue", "queues") + " with messages.";
+  return text + left_held_text(order.filter, outcome.left_held);
+}
+
+std::string summary_of(const FailureOrder& order, const FailureOutcome& outcome) {
+  const MatchCounts& matched = outcome.matched;
+  const bool all_failed = matched.planned + matched.ready + matched.unacked == 0;
+  std::string text = matches_text(matched) +
+                     places_text(outcome.failed_in, all_failed ? "failed" : "are or failed");
+  if (matched.sum() > 0) {
+    text += consequence_text(order, matched);
+  } else if (outcome.left_held > 0 || !outcome.left.empty() || !outcome.streams.empty() ||
+             !outcome.faults_left.text().empty()) {
+    text = "No message is taken.";
+  } else {
+    text += why_no_match(order);
+  }
+  text += left_text(order, outcome);
+  return order.act == WaitingAct::erase ? text + erasure_text(outcome) : text;
+}
+
+bool is_complete(const FailureOrder& order, const FailureOutcome& outcome) {
+  const Unsearched& unsearched = outcome.unsearched;
+  const bool erases = order.act == WaitingAct::drop || order.act == WaitingAct::erase;
+  const auto is_needless = [](const auto& one) { return one.first.first == Stays::needless; };
+  return std::ranges::all_of(outcome.left, is_needless) && outcome.faults_left.text().empty() &&
+         outcome.problems.empty() && outcome.streams.empty() && unsearched.large_bodies == 0 &&
+         (!erases || unsearched.streams.empty()) &&
+         (order.act != WaitingAct::erase || unsearched.unreadable == 0);
+}
+
+}  // namespace tarry::http
