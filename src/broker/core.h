@@ -18,7 +18,7 @@
 #include "broker/auth/slow_hashes.h"
 #include "broker/registry/registry.h"
 #include "broker/registry/sliced_work.h"
-#include "broker/stored/failed_job_pages.h"
+#include "broker/stored/stored_pages.h"
 #include "broker/stored/stored_ttls.h"
 #include "broker/stored/unstored_keys.h"
 #include "tarrymq/broker/broker.h"
@@ -95,7 +95,7 @@ struct Core {
   LoginBook login_book;
   SlowHashes slow_hashes;  // Its answers use the members above, so it ends before them.
   std::shared_ptr<AuditPort> audit;
-  StoredFailedJobs failed_jobs;
+  StoredPages failed_jobs{"tarry-failed-jobs", true}, imports{"tarry-imports", false};
   StoredTtls ttls;
   std::map<std::string, std::string> stored_records;  // until RecordOperations hands them over
 

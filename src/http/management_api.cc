@@ -147,6 +147,7 @@ ManagementApi::ManagementApi(Monitor& monitor, const HttpSettings& settings)
   add_delayed_routes(router_, context_);
   add_redrive_routes(router_, context_);
   add_stream_routes(router_, context_);
+  add_import_routes(router_, context_);  // One of them begins like the next ones.
   add_failure_routes(router_, context_);
   add_search_routes(router_, context_);
   add_retry_routes(router_, context_);

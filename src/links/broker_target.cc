@@ -42,8 +42,9 @@ void BrokerTarget::prepare_channel() {
   published_ = 0;
   client().begin_convoy();
   if (run_.definition.as_is) {
-    const std::string arguments =
-        FieldTable{{{std::string(kOnlyQueueArgument), FieldValue::boolean(true)}}}.encode();
+    FieldTable marks{{{std::string(kOnlyQueueArgument), FieldValue::boolean(true)}}};
+    if (run_.definition.imports) marks.set(kImportsArgument, FieldValue::boolean(true));
+    const std::string arguments = marks.encode();
     client().send(method::QueueDeclare{.queue = *run_.status.target.place.queue,
                                        .passive = true,
                                        .no_wait = true,

@@ -1,5 +1,7 @@
 #include "tarrymq/links/definition.h"
 
+#include "tarrymq/queue/queue_settings.h"
+
 #include <algorithm>
 #include <cmath>
 #include <set>
@@ -347,6 +349,7 @@ Result<LinkDefinition, std::string> parse_shovel(const FieldTable& value, const 
   out.timestamp_header = in.flag("dest-add-timestamp-header", "add-timestamp-header");
   out.keeps_user_id = in.flag("dest-keep-user-id");
   out.as_is = in.flag("dest-as-is");
+  out.imports = out.as_is && out.source.place.queue.value_or("").starts_with(kOutboxPrefix);
   if (out.as_is && (!out.target.place.queue || !out.target.is_local()))
     in.fault("dest-as-is", "needs 'dest-queue' and a 'dest-uri' without a host");
   if (out.as_is && (out.forward_headers || out.timestamp_header || !out.properties.empty()))

@@ -183,6 +183,7 @@ Forwarder::Outcome Forwarder::prepare(Message& message) {
   std::string fault;
   if (!PropertiesView::parse_into(as_bytes(message.header), view, fault)) return Outcome::malformed;
   const bool drops_user = view.user_id && !definition.keeps_user_id && *view.user_id != target_user;
+  if (definition.imports && !drops_user) return Outcome::ready;
   if (definition.as_is) return prepare_as_is(message, drops_user);
   const bool names_origin = view.has_death || view.has_fault;
   if (drops_user || view.has_cc || view.has_bcc || view.has_delivery_count ||

@@ -7,6 +7,7 @@
 #include <utility>
 
 #include "tarrymq/runtime/fair_share.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::monitor {
 namespace {
@@ -36,11 +37,7 @@ uint64_t period_end_ms(uint64_t at_ms, uint64_t now_ms) {
 
 }  // namespace
 
-uint64_t Week::key_of(std::string_view name) {
-  uint64_t hash = 0xcbf29ce484222325;  // FNV-1a, which is the same in every release
-  for (const char c : name) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
-  return hash | kSumBit;
-}
+uint64_t Week::key_of(std::string_view name) { return stable_hash(name) | kSumBit; }
 
 const Week::Row* Week::Slice::find(uint64_t key) const {
   const auto found = std::ranges::lower_bound(rows, key, {}, &Row::key);

@@ -30,7 +30,7 @@ Answer gone_answer(const QueueContext& queue) {
 auto settings_at_rest(const QueueSettings& s) {
   return std::tie(s.message_ttl_ms, s.expires_ms, s.max_length, s.max_length_bytes, s.overflow,
                   s.dead_letter_exchange, s.dead_letter_routing_key, s.dead_letter_at_least_once,
-                  s.limits_waiting, s.flow);
+                  s.limits_waiting, s.flow, s.moving);
 }
 
 QueueSettings with_revision(QueueSettings settings, uint32_t revision) {
@@ -130,7 +130,12 @@ void AwakeQueue::cancel_job(const CancelRequest& request) {
   if (intake_.holds_commands() || intake_.waits_for_ids())
     return intake_.hold([=, this] { cancel_job(request); }, request.id.size());
   queue_.refresh_time();
-  ids_->cancel(request);
+  const Answers::Verdict verdict = ids_->cancel(request);
+  if (verdict == Answers::Verdict::refused) return answers_.confirm(request, verdict);
+  if (queue_.settings().moving == Moving::out)
+    return made_hand_over()->send_cancel(request, verdict);
+  // A message that was not found may have ended so lately that a crash would bring it back.
+  answers_.confirm(request, verdict, answers_.when_stored(true));
 }
 
 void AwakeQueue::announce_acks(const CommitAcks& acks) {
@@ -258,6 +263,15 @@ Withdrawals& AwakeQueue::made_withdrawals() {
     dead_letters_.log_all_deaths();
   }
   return *withdrawals_;
+}
+
+std::shared_ptr<HandOver> AwakeQueue::made_hand_over() {
+  if (auto running = hand_over_.lock()) return running;
+  auto job = std::make_shared<HandOver>(parts(), answers_);
+  hand_over_ = job;
+  queue_.figures().move_has_news.store(true, std::memory_order_relaxed);
+  jobs_.start(job);
+  return job;
 }
 
 QueueLook AwakeQueue::look() {

@@ -11,6 +11,7 @@
 #include "queue/figure_publisher.h"
 #include "queue/ids/job_ids.h"
 #include "queue/intake.h"
+#include "queue/moving/hand_over.h"
 #include "queue/queue_parts.h"
 #include "queue/ready/backlog.h"
 #include "queue/stream/queue_need.h"
@@ -171,6 +172,7 @@ class AwakeQueue {
   void make_flow();
   void configure_ids();
   Withdrawals& made_withdrawals();
+  std::shared_ptr<HandOver> made_hand_over();
 
   // The turn (queue_turn.cc)
   void deliver_and_trim();
@@ -218,6 +220,7 @@ class AwakeQueue {
   std::unique_ptr<Flow> flow_;  // It uses only the parts down to consumers_.
   std::unique_ptr<Withdrawals> withdrawals_;  // It exists at least while ids_ does.
   std::unique_ptr<JobIds> ids_;
+  std::weak_ptr<HandOver> hand_over_;  // It is one of the jobs.
 
   Fifo<LateCommand> late_commands_;
   LazyTimer turn_timer_;

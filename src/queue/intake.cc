@@ -44,6 +44,8 @@ void Intake::publish(const PublishRequest& request) {
   // A move does not wait for the ids (job-spec 15).
   if (holds_commands() && (lacked_room_ || !has_been_in_a_queue(request))) [[unlikely]]
     return hold_publish(request);
+  if (request.errand == Errand::import) [[unlikely]]
+    return import(request);
   QueueContext& queue = queue_;
   // The sender has chosen the file of a large body, perhaps just before the settings changed.
   if (!request.persistent && queue.stores_every_message() && !request.body.in_transient_file())
@@ -112,10 +114,14 @@ void Intake::publish(const PublishRequest& request) {
     expiry_.note_published_with_ttl(*lane, *position, request, first);
   }
   // The confirm also covers the park event.
-  if ((queue.settings().jobs || may_have_delivery_time(queue, request.header)) &&
+  if ((queue.settings().jobs || arrival_ || may_have_delivery_time(queue, request.header)) &&
       room == Room::enough) [[unlikely]] {
-    if (const DueTime due = due_time_of(queue, request.header); due.holds_back(queue.now_ms()))
+    if (arrival_) {
+      restore_arrival(*lane, *position, parts);
+    } else if (const DueTime due = due_time_of(queue, request.header);
+               due.holds_back(queue.now_ms())) {
       waiting_.plan_appended(*lane, *position, parts, due);
+    }
     if (queue.ids && !queue.ids->note_stored(*lane, *position, parts))
       return answers_.confirm(request, Answers::Verdict::no_room);
   }
@@ -138,7 +144,8 @@ bool Intake::waits_for_ids() const {
   return queue_.ids && !queue_.ids->known().complete() && !(releasing_ && ids_fail_);
 }
 
-[[gnu::noinline]] void Intake::hold_publish(const PublishRequest& request) {
+[[gnu::noinline]] void Intake::hold_publish(const PublishRequest& publish_request) {
+  const PublishRequest& request = arrival_ ? arrival_->as_sent : publish_request;
   waits_again_ = releasing_;  // It is still the first one.
   if (waits_again_) return;
   // Settlements and deliveries overtake it, and must not change whether it is a worker's own.
@@ -196,6 +203,10 @@ bool Intake::release(bool after_pass) {
 /// Applies the overflow settings reject-publish and reject-publish-dlx (retry-spec 25). The
 /// first also holds for an operator's move, because making room for it would lose another message.
 Intake::Room Intake::check_room(const PublishRequest& request) {
+  if (queue_.identity.is_outbox() && request.errand != Errand::hand_over) {
+    answers_.confirm(request, Answers::Verdict::refused);
+    return Room::none;
+  }
   const Length waiting = waiting_.limited(), needed = waiting + Length{1, request.body.size()};
   if (!would_overflow(queue_.settings(), lanes_, needed)) return Room::enough;
   // A feed sends only what the queue has asked for, and a refusal would break its order. It takes

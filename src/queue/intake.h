@@ -7,8 +7,10 @@
 #include "queue/consumers/deliveries.h"
 #include "queue/core/answers.h"
 #include "queue/dead_letters/dead_letter_stage.h"
+#include "queue/moving/import_ledger.h"
 #include "queue/ready/expiry.h"
 #include "queue/retries/waiting_messages.h"
+#include "tarrymq/queue/message_record.h"
 
 namespace tarry {
 
@@ -21,7 +23,13 @@ class Intake {
          const Consumers& consumers, Deliveries& deliveries);
 
   void publish(const PublishRequest& request);
-  bool idle() const { return !deduplicator_ && held_.empty(); }
+  /// Takes an open move that a start has found, and whose origin is an ImportMark.
+  void recover_import(uint8_t lane, const RecoveredOrigin& found);
+  void end_turn() {
+    if (ledger_) [[unlikely]]
+      ledger_->end_turn();
+  }
+  bool idle() const { return !deduplicator_ && held_.empty() && !ledger_; }
   void close() { held_.clear(); }
 
   /// Returns true if a command that must follow the earlier publishes has to go to hold().
@@ -40,6 +48,24 @@ class Intake {
     none,    // the publish has been refused, or waits
     to_die,  // it is stored only to be dead-lettered at once
   };
+
+  /// A message that is being published with its record.
+  struct Arrival {
+    const MessageRecord& record;
+    const PublishRequest& as_sent;
+    bool is_stored = false;
+  };
+
+  // intake_imports.cc
+  void import(const PublishRequest& request);
+  /// Publishes a message whose header has lost its record, and gives it the record's state. If it
+  /// has to wait, `as_sent` is published later. Returns true if it has been stored.
+  bool publish_with(const PublishRequest& plain, const MessageRecord& record,
+                    const PublishRequest& as_sent);
+  void restore_arrival(Lane& lane, const Position& position, const RecordParts& parts);
+  void remember_id(const PublishRequest& request, const Origin& origin);
+  ImportLedger& ledger();
+  TimeOfDay day() { return meter_.read(queue_.shard.clock()); }
 
   void hold_publish(const PublishRequest& request);
   bool passes_ids(const PublishRequest& request);
@@ -67,6 +93,9 @@ class Intake {
   const HeldMessages* held_earlier_ = nullptr;  // by the sender of the publish that is released
   bool releasing_ = false, waits_again_ = false, lacked_room_ = false, ids_fail_ = false;
   std::unique_ptr<Deduplicator> deduplicator_;
+  std::unique_ptr<ImportLedger> ledger_;
+  Arrival* arrival_ = nullptr;
+  TimeOfDayMeter meter_;
   std::string header_;  // scratch space for header_to_store()
 };
 

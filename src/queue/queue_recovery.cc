@@ -39,10 +39,17 @@ void AwakeQueue::recover(std::vector<std::pair<Origin, QueueId>>& origins) {
         number, [this](const auto& park) { waiting_.count_in_batch(park); },
         [&](const RecoveredDying& dying) { dead_letters_.recover_held(number, dying); });
     if (!log) return;  // Store::unopened_log() says why, and the start is refused.
-    for (const RecoveredOrigin& found : (*log)->recovered_origins())
-      origins.emplace_back(found.origin, queue_.id);
+    std::vector<RecoveredOrigin> imports;
+    for (const RecoveredOrigin& found : (*log)->recovered_origins()) {
+      if (ImportMark::is_in(found.origin)) {
+        imports.push_back(found);
+      } else {
+        origins.emplace_back(found.origin, queue_.id);
+      }
+    }
     backlog_.recover(**log);
     recover_lane(parts(), number, std::move(*log));
+    for (const RecoveredOrigin& found : imports) intake_.recover_import(number, found);
   }
   backlog_.end_recovery();
 }
@@ -63,7 +70,7 @@ bool AwakeQueue::finish_move(const Origin& origin, std::vector<QueueId> holders)
   }
   // A message of a delayed exchange also has no hops, but it may have several targets. A dead
   // letter keeps its hops when it leaves a trash.
-  if ((origin.sole && !queue_.serves_delayed_exchange()) || queue_.is_trash() ||
+  if ((origin.sole && !queue_.serves_delayed_exchange()) || origin.to_outbox || queue_.is_trash() ||
       std::ranges::any_of(holders, is_trash_id))
     return jobs_.resume_sole_move(origin, std::move(holders));
   return dead_letters_.resume_move(*lane, position, logged, std::move(holders));

@@ -36,6 +36,8 @@ void AwakeQueue::run_turn() {
   // 3. Move messages to other queues.
   dead_letters_.try_held();
   dead_letters_.send_letters();
+  if (queue_.settings().moving == Moving::out) [[unlikely]]
+    made_hand_over();
   jobs_.run();
   if (queue_.is_trash()) [[unlikely]]
     trim_trash(queue_, lanes_, work_, dead_letters_, jobs_.move_count());
@@ -49,6 +51,7 @@ void AwakeQueue::run_turn() {
   if (!queue_.identity.durable) answers_.hold_replies_for_sources(lanes_);
   if (withdrawals_) [[unlikely]]
     end_turn_of_withdrawals();
+  intake_.end_turn();
   answers_.ask_barrier();
   answers_.send_confirms();
   work_.end_turn();

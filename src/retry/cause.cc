@@ -143,8 +143,7 @@ std::string cause_of_line(std::string_view line) {
 }
 
 std::string cause_id(std::string_view cause) {
-  uint64_t hash = 14695981039346656037U;  // FNV-1a
-  for (const char c : cause) hash = (hash ^ static_cast<unsigned char>(c)) * 1099511628211U;
+  uint64_t hash = stable_hash(cause);
   hash ^= hash >> 32;
   std::string id = fmt::format("{:012x}", hash & 0xffff'ffff'ffff);
   std::ranges::reverse(id);  // Scripts have saved the ids, whose lowest digit comes first.

@@ -39,6 +39,12 @@ void add_listed(std::string& list, std::string_view item, std::string_view betwe
   list.append(list.empty() ? "" : between).append(item);
 }
 
+uint64_t stable_hash(std::string_view text) {
+  uint64_t hash = 0xcbf29ce484222325;
+  for (const char c : text) hash = (hash ^ static_cast<uint8_t>(c)) * 0x100000001b3;
+  return hash;
+}
+
 std::string base64_encode(std::string_view bytes) { return absl::Base64Escape(to_absl(bytes)); }
 
 std::string base64url_encode(std::string_view bytes) {

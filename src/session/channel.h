@@ -331,6 +331,7 @@ class Channel {
   uint32_t convoy_ = 0;                     // of its publishes with confirms (kConvoyKey)
   std::string last_queue_;
   std::string only_queue_;  // If it is set, all publishes go there (kOnlyQueueArgument).
+  bool imports_ = false;    // kImportsArgument
   OwedReplies owed_;
 
   Content content_;

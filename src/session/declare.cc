@@ -127,6 +127,7 @@ void Channel::on(const method::QueueDeclare& m) {
   // A link's owner chooses the arguments of its other declarations, but not of a passive one.
   if (connection_.login().of_link && m.passive && find_field(m.arguments, kOnlyQueueArgument)) {
     only_queue_ = m.queue;
+    imports_ = find_field(m.arguments, kImportsArgument).has_value();
     return reply(0, m.no_wait, method::QueueDeclareOk{m.queue, 0, 0});
   }
   if (m.passive && find_field(m.arguments, kConvoyKey)) {

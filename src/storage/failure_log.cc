@@ -171,6 +171,11 @@ uint32_t FailureLog::failures(const Position& position, uint32_t counter) const 
   return stored == 0 ? counter : std::min(stored - 1, counter);
 }
 
+uint64_t FailureLog::incarnation_of(uint32_t number) const {
+  const Segment* segment = log_.first_stored_from(number);
+  return segment && segment->number == number ? segment->files->incarnation() : 0;
+}
+
 void FailureLog::set_failures(const Run& run, uint32_t failures, uint32_t counter) const {
   Segment* segment = log_.find(run.first.segment);
   if (!segment ||

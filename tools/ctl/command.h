@@ -197,6 +197,7 @@ void add_flow_commands(CLI::App& app, Session& session);
 void add_alert_commands(CLI::App& app, Session& session);
 void add_live_commands(CLI::App& app, Session& session);
 void add_message_commands(CLI::App& app, Session& session);
+void add_import_command(CLI::App& app, Session& session);
 void add_action_commands(CLI::App& app, Session& session);
 void add_redrive_commands(CLI::App& app, Session& session);
 void add_stream_commands(CLI::App& app, Session& session);

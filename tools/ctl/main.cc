@@ -291,6 +291,7 @@ int main(int argc, char** argv) {
   ctl::add_audit_command(app, session);
   ctl::add_live_commands(app, session);
   ctl::add_message_commands(app, session);
+  ctl::add_import_command(app, session);
   ctl::add_action_commands(app, session);
   ctl::add_list_commands(app, session);
   ctl::add_queue_commands(app, session);

@@ -34,6 +34,7 @@ struct Management {
   std::shared_ptr<class FlowOperations> flows;
   std::shared_ptr<class AuditOperations> audit;
   std::shared_ptr<class FailureOperations> failures;
+  std::shared_ptr<class ImportOperations> imports;
   std::shared_ptr<class LinkOperations> links;
   std::shared_ptr<class StreamOperations> streams;
   std::shared_ptr<class RecordOperations> records;

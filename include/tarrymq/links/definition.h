@@ -45,6 +45,7 @@ struct LinkDefinition {
   FieldTable properties;  // to set, by their names in AMQP 0-9-1
   bool forward_headers = false, timestamp_header = false, keeps_user_id = false;
   bool as_is = false;  // A message enters the target queue with its own exchange, key and history.
+  bool imports = false;    // It does that with the messages of an outbox, which have their records.
   bool on_demand = false;  // The shovel moves only what the readers of the target queue ask for.
   /// The other keys of a shovel that may have `on_demand`, in encoded form, or else "". That key
   /// alone can change without a new run.

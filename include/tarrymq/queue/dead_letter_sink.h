@@ -57,8 +57,8 @@ enum class DeadLetterResult : uint8_t {
   several_targets,
 };
 
-/// What a queue remembers of its failed jobs (job-spec 28), by the number of the page.
-using FailedJobPages = std::map<uint64_t, std::string>;
+/// What a queue remembers of its failed jobs or its imports, by the number of the page.
+using QueuePages = std::map<uint64_t, std::string>;
 
 /// Port: the dead-letter stage's way out, implemented by broker (route, post, count the answers).
 /// One a shard. After `stored` the source queue drops its copy, and once that drop is durable calls
@@ -110,13 +110,16 @@ class DeadLetterSink {
   virtual std::optional<TtlHistory> take_ttls(QueueId /*queue*/) { return {}; }
   virtual void store_ttls(QueueId /*queue*/, const TtlHistory& /*ttls*/) {}
   /// Returns the pages that the start has found, once.
-  virtual FailedJobPages take_failed_jobs(QueueId /*queue*/) { return {}; }
+  virtual QueuePages take_failed_jobs(QueueId /*queue*/) { return {}; }
   /// Gives them back just before queue_removed(), so that they can stay with the queue's trash.
-  virtual void leave_failed_jobs(QueueId /*queue*/, const FailedJobPages& /*pages*/) {}
+  virtual void leave_failed_jobs(QueueId /*queue*/, const QueuePages& /*pages*/) {}
   /// Stores pages in one batch, and erases the empty ones. `then` runs as in store_places().
-  virtual void store_failed_jobs(QueueId /*queue*/, const FailedJobPages& /*pages*/, Task then) {
+  virtual void store_failed_jobs(QueueId /*queue*/, const QueuePages& /*pages*/, Task then) {
     then();
   }
+  /// These two do the same for the ledger of a queue's imports (job-spec 31).
+  virtual QueuePages take_imports(QueueId /*queue*/) { return {}; }
+  virtual void store_imports(QueueId /*queue*/, const QueuePages& /*pages*/, Task then) { then(); }
 };
 
 }  // namespace tarry

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "tarrymq/queue/message_filter.h"
+#include "tarrymq/queue/message_record.h"
 #include "tarrymq/queue/redrive.h"
 #include "tarrymq/queue/waiting.h"
 
@@ -85,6 +86,7 @@ struct FoundMessage : WaitingMessage {
   uint64_t published_ms = 0;
   std::vector<Attempt> attempts;  // oldest first
   std::optional<MessageHolder> holder;
+  MessageRecord record;  // without its error and its history
 
   /// Returns about the memory that it takes.
   uint64_t weight() const {

@@ -222,6 +222,10 @@ class QueueFigures {
   std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.
   std::atomic<bool> stores_every_message{false};  // by its type or by its settings
   std::atomic<bool> keeps_jobs{false};
+  /// While it moves in, a client has cancelled or replaced a job. While it moves out, it has ids
+  /// that are not on their way yet.
+  mutable std::atomic<bool> move_has_news{false};
+  std::atomic<uint32_t> handed_over{0};           // messages that have gone to its outbox
   std::atomic<bool> erased{false};                // Its deletion takes its trash along.
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 

@@ -4,6 +4,7 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
 
 #include "tarrymq/amqp/deduplication.h"
 #include "tarrymq/queue/queue_type.h"
@@ -15,6 +16,15 @@ struct FlowSettings;
 
 /// A fed queue has `hold_feed`, which is reject_publish but lets due retries and moves in.
 enum class Overflow : uint8_t { drop_head, reject_publish, reject_publish_dlx, hold_feed };
+
+/// Says whether a queue is on its way from or to another broker (job-spec 32).
+enum class Moving : uint8_t { no, in, out };
+
+/// A queue that is moving out puts all that it has into a queue with this name, its *outbox*.
+inline constexpr std::string_view kOutboxPrefix = "amq.move-";
+inline std::string outbox_name(std::string_view queue) {
+  return std::string(kOutboxPrefix).append(queue);
+}
 
 /// The properties of a queue that are fixed when it is declared.
 struct QueueIdentity {
@@ -31,6 +41,7 @@ struct QueueIdentity {
   std::string holds_for{};
   uint64_t initial_offset = 0;  // of a stream's first message
 
+  bool is_outbox() const { return name.starts_with(kOutboxPrefix); }
   /// It has the priorities of RabbitMQ's quorum queues (retry-spec 54).
   bool has_quorum_priorities() const { return type == QueueType::quorum && max_priority == 0; }
 };
@@ -66,6 +77,8 @@ struct QueueSettings {
   std::optional<uint64_t> delivery_limit;  // effective one; none: no limit
   bool limits_only_failures = false;       // The delivery limit is the default one (retry-spec 55).
   bool limits_waiting = false;             // The length limits count waiting messages too.
+  Moving moving = Moving::no;
+  uint64_t moving_since_ms = 0;
   std::optional<uint64_t> consumer_timeout_ms;
   std::optional<uint64_t> max_age_ms, segment_bytes;  // of a stream
   RetrySettings retry;  // only meaningful when retry_enabled

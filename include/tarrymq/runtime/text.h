@@ -3,6 +3,7 @@
 // Abseil's functions for texts. Debian builds that library with a string_view of its own, so these
 // pass the standard one on. All of them know only ASCII, whatever the locale is.
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,6 +23,9 @@ std::vector<std::string_view> split(std::string_view text, std::string_view sepa
 std::vector<std::string_view> items_of(std::string_view text, std::string_view separators);
 /// Appends an item to a list that is being written.
 void add_listed(std::string& list, std::string_view item, std::string_view between = ", ");
+
+/// Returns FNV-1a. Its results are stored, so it must never change.
+uint64_t stable_hash(std::string_view text);
 
 /// Both add padding. The second has "-" and "_" in place of "+" and "/" (RFC 4648, section 5).
 std::string base64_encode(std::string_view bytes);

@@ -164,6 +164,12 @@ class VhostPort {
   /// internal (403), read permission (403).
   virtual Result<std::shared_ptr<QueueHandle>, PeerError> open_queue(const Actor&,
                                                                      std::string_view name) = 0;
+  /// Returns the queue into which a user imports messages, which may be that of a delayed exchange.
+  /// The user must be allowed to read it and to write to the default exchange.
+  virtual Result<std::shared_ptr<QueueHandle>, PeerError> open_for_import(const Login& /*login*/,
+                                                                          std::string_view name) {
+    return PeerError::not_found("no queue '" + std::string(name) + "'");
+  }
   /// Any queue by name, without checks; null if missing.
   virtual std::shared_ptr<QueueHandle> find_queue(std::string_view name) = 0;
   /// Says whether a rejection without requeue belongs to the program's own retry loop, so that

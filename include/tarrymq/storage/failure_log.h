@@ -74,6 +74,8 @@ class FailureLog {
   std::optional<SegmentView> segment_of(const Position& position) const;
   /// Returns the latest segment up to this number that still has records.
   std::optional<SegmentView> latest_segment(uint32_t number_max = UINT32_MAX) const;
+  /// Returns the random number of a segment that has live records or is in a window, or else 0.
+  uint64_t incarnation_of(uint32_t segment) const;
   bool may_hold_letters() const;
   /// The record that was just appended may be a dead letter, although it has no hops.
   void note_letter() const;

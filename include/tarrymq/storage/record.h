@@ -41,12 +41,39 @@ struct Origin {
   /// the source can go once it is found there. Dead letters have at least one hop. Not part of the
   /// identity.
   bool sole = false;
+  bool to_outbox = false;   // As with the next one, only recovery sets this.
   uint32_t body_bytes = 0;  // Only recovery sets this. It is not part of the identity either.
   uint64_t birthmark = 0;   // of the source, for the new record. Comparisons leave it out too.
   friend bool operator==(const Origin& a, const Origin& b) { return (a <=> b) == 0; }
   friend std::strong_ordering operator<=>(const Origin& a, const Origin& b) {
     if (a.queue != b.queue) return a.queue.value <=> b.queue.value;
     return std::tie(a.lane, a.segment, a.ordinal) <=> std::tie(b.lane, b.segment, b.ordinal);
+  }
+};
+
+/// The origin of a record that came from a file or from another broker. It names the bit that the
+/// queue's ledger has for it, and keeps the time at which it was published there (format 18).
+struct ImportMark {
+  static constexpr uint64_t kTimeMsMax = (uint64_t{1} << 45) - 1;
+  uint64_t page = 0;  // 56 bits
+  uint32_t bit = 0;   // 31 bits
+  uint64_t published_ms = 0;
+  bool is_only_id = false;  // The record is no message, and ends at once.
+
+  static bool is_in(const Origin& origin) { return origin.queue.value >> 63 != 0; }
+  static ImportMark of(const Origin& origin) {
+    const uint64_t queue = origin.queue.value;
+    return {queue << 8 >> 8, origin.ordinal << 1 >> 1,
+            (queue >> 56 & 31) << 40 | uint64_t{origin.lane} << 32 | origin.segment,
+            origin.ordinal >> 31 != 0};
+  }
+  Origin origin(uint64_t birthmark) const {
+    return {.queue = QueueId{uint64_t{1} << 63 | published_ms >> 40 << 56 | page},
+            .lane = static_cast<uint8_t>(published_ms >> 32),
+            .segment = static_cast<uint32_t>(published_ms),
+            .ordinal = uint32_t{is_only_id} << 31 | bit,
+            .sole = true,
+            .birthmark = birthmark << 8 >> 8};
   }
 };
 
@@ -76,7 +103,9 @@ struct RecordView {
   ByteSpan route, header;
   Body body;
   uint64_t birthmark = 0;  // It is 0 unless a move has brought one; see birthmark_of().
+  uint64_t imported_ms = 0;  // It is the time of an ImportMark, or 0.
 
+  uint64_t first_published_ms() const { return imported_ms != 0 ? imported_ms : published_ms; }
   uint64_t expires_ms(uint64_t queue_ttl_ms) const {  // UINT64_MAX: never
     uint64_t ttl = ttl_ms == kNoTtl ? UINT64_MAX : ttl_ms;
     if (queue_ttl_ms < ttl) ttl = queue_ttl_ms;

@@ -28,7 +28,8 @@ using nlohmann::json;
 /// of no use elsewhere either, and RabbitMQ refuses a file that has a binding to one.
 bool is_exported(const QueueEntry& queue) {
   const QueueIdentity& identity = queue.identity();
-  if (identity.exclusive || identity.type == QueueType::holding) return false;
+  if (identity.exclusive || identity.type == QueueType::holding || identity.is_outbox())
+    return false;
   return identity.durable || !is_reserved_name(identity.name);
 }
 

@@ -19,6 +19,7 @@ void make_managers(Core& core, const std::shared_ptr<LinkManager>& links,
   out.queues = make_queue_manager(core, *out.retries);
   out.retry_rules = make_retry_rule_manager(core);
   out.flows = make_flow_manager(core);
+  out.imports = make_import_manager(core);
   out.streams = make_stream_manager(core);
   out.failures = make_failure_manager(core, *out.retries);
   out.policies = make_policy_manager(core);

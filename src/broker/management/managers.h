@@ -35,6 +35,7 @@ std::shared_ptr<DefinitionOperations> make_definition_manager(Core& core, const 
 std::shared_ptr<RetryOperations> make_retry_manager(Core& core);
 std::shared_ptr<RetryRuleOperations> make_retry_rule_manager(Core& core);
 std::shared_ptr<FlowOperations> make_flow_manager(Core& core);
+std::shared_ptr<ImportOperations> make_import_manager(Core& core);
 std::shared_ptr<StreamOperations> make_stream_manager(Core& core);
 /// It also sets Core::audit.
 std::shared_ptr<AuditOperations> make_audit_manager(Core& core);

@@ -138,9 +138,10 @@ void ShardDesk::count_down(uint64_t number, const ConfirmRange& range) {
 
 void ShardDesk::finish(Pending& pending) {
   if (pending.answer) {
-    pending.answer(pending.no_room  ? PublishOutcome::no_room
-                   : pending.stored ? PublishOutcome::stored
-                                    : PublishOutcome::refused);
+    pending.answer(pending.no_room   ? PublishOutcome::no_room
+                   : pending.stored  ? PublishOutcome::stored
+                   : pending.refused ? PublishOutcome::refused
+                                     : PublishOutcome::needless);
     return;
   }
   home_.end_letter(pending.weight);
@@ -292,7 +293,7 @@ void ShardDesk::route(const DeadLetter& letter) {
   request.counter = letter.counter;
   // The source does not keep a letter that another target took, so each must take what it can.
   if (targets.all.size() == 1) request.convoy = letter.convoy;
-  request.ttl_ms = targets.ttl_ms;
+  request.ttl_ms = letter.errand == Errand::hand_over ? kNoTtl : targets.ttl_ms;
   request.header = as_bytes(letter.header);
   request.body = letter.body;
   request.persistent = letter.persistent;
@@ -408,14 +409,20 @@ void ShardDesk::store_ttls(QueueId queue, const TtlHistory& ttls) {
   core_.write(std::move(batch), {});
 }
 
-FailedJobPages ShardDesk::take_failed_jobs(QueueId queue) { return core_.failed_jobs.take(queue); }
+QueuePages ShardDesk::take_failed_jobs(QueueId queue) { return core_.failed_jobs.take(queue); }
 
-void ShardDesk::leave_failed_jobs(QueueId queue, const FailedJobPages& pages) {
+void ShardDesk::leave_failed_jobs(QueueId queue, const QueuePages& pages) {
   core_.failed_jobs.put(queue, pages);
 }
 
-void ShardDesk::store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) {
-  core_.write(StoredFailedJobs::batch_of(queue, pages), std::move(then));
+void ShardDesk::store_failed_jobs(QueueId queue, const QueuePages& pages, Task then) {
+  core_.write(core_.failed_jobs.batch_of(queue, pages), std::move(then));
+}
+
+QueuePages ShardDesk::take_imports(QueueId queue) { return core_.imports.take(queue); }
+
+void ShardDesk::store_imports(QueueId queue, const QueuePages& pages, Task then) {
+  core_.write(core_.imports.batch_of(queue, pages), std::move(then));
 }
 
 // -- Publishing in slices

@@ -28,8 +28,9 @@ struct Vhost;
 enum class PublishOutcome : uint8_t {
   unroutable,
   refused,
-  stored,   // durably, where that is owed
-  no_room,  // The disk takes nothing at present.
+  needless,  // The queue has had an imported message before.
+  stored,    // durably, where that is owed
+  no_room,   // The disk takes nothing at present.
 };
 
 /// Publishes dead letters to their targets in slices, when all copies at once would take too much
@@ -112,9 +113,11 @@ class ShardDesk final : public DeliverySink, public DeadLetterSink {
                     std::vector<StreamPlace> erased, Task then) override;
   std::optional<TtlHistory> take_ttls(QueueId queue) override;
   void store_ttls(QueueId queue, const TtlHistory& ttls) override;
-  FailedJobPages take_failed_jobs(QueueId queue) override;
-  void leave_failed_jobs(QueueId queue, const FailedJobPages& pages) override;
-  void store_failed_jobs(QueueId queue, const FailedJobPages& pages, Task then) override;
+  QueuePages take_failed_jobs(QueueId queue) override;
+  void leave_failed_jobs(QueueId queue, const QueuePages& pages) override;
+  void store_failed_jobs(QueueId queue, const QueuePages& pages, Task then) override;
+  QueuePages take_imports(QueueId queue) override;
+  void store_imports(QueueId queue, const QueuePages& pages, Task then) override;
 
  private:
   struct Targets {

@@ -409,7 +409,7 @@ std::vector<SkippedSetting> Resolved::skipped_flow() const {
 
 std::string_view retry_obstacle(const QueueIdentity& identity) {
   static_assert(kRetryQueueNameBytesMax == 245);
-  if (identity.type == QueueType::holding) return "it is internal";
+  if (identity.type == QueueType::holding || identity.is_outbox()) return "it is internal";
   if (identity.type == QueueType::stream)
     return "it is a stream; a queue with x-stream-source can retry its messages";
   if (identity.deduplication) return "it uses message deduplication (x-message-deduplication)";

@@ -69,7 +69,7 @@ ChosenRules choose_retry_rules(const Vhost& vhost, const RuledQueue& queue,
 
 ChosenRules choose_rules(const Vhost& vhost, const QueueIdentity& identity,
                          const QueueInputs& inputs, const RuleChange* change) {
-  if (identity.type == QueueType::holding) return {};
+  if (identity.type == QueueType::holding || identity.is_outbox()) return {};
   const auto applies = [target = policy_target(identity.type)](const Policy& policy) {
     return policy_applies(policy.info, target);
   };

@@ -374,9 +374,18 @@ Resolved Registry::resolve(const QueueIdentity& identity, const QueueInputs& inp
 QueueSettings Registry::effective(const QueueIdentity& identity, const QueueEntry& entry) const {
   QueueSettings settings = resolve(identity, entry).settings;
   settings.revision = entry.revision;
+  if (identity.is_outbox()) {
+    settings.stores_every_message = true;
+    settings.overflow = Overflow::reject_publish;  // It then looks at each sender.
+  }
   if (!entry.own_flow) return settings;
+  settings.moving = entry.own_flow->move.moving;
+  settings.moving_since_ms = entry.own_flow->move.since_ms;
   FlowSettings flow = settings.flow ? *settings.flow : FlowSettings();
   flow.paused_until_ms = entry.own_flow->pause_ends_ms();
+  // A cancel on the other broker could not reach a job that a worker took here.
+  if (settings.moving == Moving::out && identity.type != QueueType::holding)
+    flow.paused_until_ms = UINT64_MAX;
   if (flow.group_by) flow.exceptions = entry.own_flow->exceptions;
   if (flow != FlowSettings()) settings.flow = std::make_shared<const FlowSettings>(flow);
   return settings;

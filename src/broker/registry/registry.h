@@ -73,8 +73,14 @@ class Reservations {
   std::map<std::string, std::vector<Task>, std::less<>> waiting_;
 };
 
-/// A queue's pause, and the exceptions of its groups.
+struct MoveState {
+  Moving moving = Moving::no;
+  uint64_t since_ms = 0;
+};
+
+/// A queue's pause, its move, and the exceptions of its groups.
 struct QueueFlow {
+  MoveState move;
   std::optional<Pause> pause;
   std::shared_ptr<const GroupExceptions> exceptions;  // null if there are none
   MemoryClaim pause_claim{process_memory.definitions}, exceptions_claim{process_memory.definitions};

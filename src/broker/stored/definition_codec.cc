@@ -146,6 +146,11 @@ void fields(StoredQueue& queue, Visitor& visit) {
   const bool has_read_pause = visit({"paused_since_ms", queue.pause.has_value()}, pause.since_ms);
   visit("paused_until_ms", pause.until_ms);
   if (has_read_pause) queue.pause = std::move(pause);
+  MoveState& move = queue.move;
+  if (visit({"moving_in_since_ms", move.moving == Moving::in}, move.since_ms))
+    move.moving = Moving::in;
+  if (visit({"moving_out_since_ms", move.moving == Moving::out}, move.since_ms))
+    move.moving = Moving::out;
 }
 
 static void visit_exceptions(GroupExceptions& exceptions, Visitor& visit) {
@@ -488,6 +493,7 @@ static StoredQueue stored_queue_of(const QueueEntry& entry) {
   queue.retry_override = *entry.retry_override;
   queue.flow_override = *entry.flow_override;
   queue.pause = entry.flow().pause;
+  queue.move = entry.flow().move;
   return queue;
 }
 
@@ -499,6 +505,7 @@ std::string trash_value(QueueId id, const QueueEntry& entry,
   StoredTrash trash{stored_queue_of(entry), bindings.value_or(std::vector<BindingSpec>()),
                     !bindings};
   trash.queue.id = id;
+  trash.queue.move = {};
   if (with_exceptions && entry.flow().exceptions) trash.exceptions = *entry.flow().exceptions;
   return value_of(std::move(trash));
 }

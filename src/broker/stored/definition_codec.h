@@ -93,6 +93,7 @@ struct StoredQueue {
   RetryOverride retry_override;
   FlowValues flow_override;
   std::optional<Pause> pause;
+  MoveState move{};
 };
 /// A trash that has outlived a queue, and what it takes to declare that queue again.
 struct StoredTrash {

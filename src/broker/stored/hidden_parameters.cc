@@ -26,18 +26,26 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
     return core.trashes->stored_deletions().restore(name, value());
   if (component == kWipeComponent) return restore_wipe(core, value());
   if (component == StoredTtls::kComponent) return core.ttls.restore(name, value());
-  return component == StoredFailedJobs::kComponent && core.failed_jobs.restore(name, value());
+  return core.failed_jobs.restore(component, name, value()) ||
+         core.imports.restore(component, name, value());
+}
+
+void keep_imports(Core& core, QueueId id) {
+  for (const QueueId one : {id, trash_id(id), trash_id(id, TrashKind::discarded)})
+    core.imports.note_queue(one);
 }
 
 void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
                             const QueueEntry& entry) {
   core.failed_jobs.note_queue(id);
+  keep_imports(core, id);
   core.trashes->stored_deletions().note_queue(id, identity);
   core.ttls.note_queue(core.registry, id, identity, entry);
 }
 
 void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch) {
   core.failed_jobs.erase_unused(batch);
+  core.imports.erase_unused(batch);
   core.trashes->stored_deletions().erase_unused(batch);
   core.ttls.erase_unused(batch);
 }

@@ -102,7 +102,10 @@ class Recovery {
     places_.erase_unused(*core_.redrives, cleanup_);
     for (const Returning& r : returning_)
       keep_hidden_parameters(core_, r.id, *r.identity, *r.entry);
-    for (const auto& trash : trashes_.all()) core_.failed_jobs.note_queue(trash_id(trash.id));
+    for (const auto& trash : trashes_.all()) {
+      core_.failed_jobs.note_queue(trash_id(trash.id));
+      keep_imports(core_, trash.id);
+    }
     erase_unused_hidden_parameters(core_, cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
@@ -343,6 +346,7 @@ std::string Recovery::make_queue(const RawDefinition& raw, Returning& r) const {
   const bool pause_has_ended = stored.pause && stored.pause->until_ms.value_or(UINT64_MAX) <=
                                                    core_.clock.wall_now().floor_ms();
   if (stored.pause && !pause_has_ended) r.entry->changed_flow().set_pause(stored.pause);
+  if (stored.move.moving != Moving::no) r.entry->changed_flow().move = stored.move;
   r.has_changed = pause_has_ended;
   const auto own = exceptions_.empty() ? exceptions_.end() : exceptions_.find({vhost->name, name});
   if (own != exceptions_.end()) r.entry->changed_flow().set_exceptions(own->second);
@@ -549,7 +553,9 @@ void Recovery::finish_moves_from(size_t shard) const {
     bool known = source != handles_.end();
     // A source that was deleted has nothing to drop; the first shard tells its holders.
     if (shard != (known ? core_.shard_index_of(origin.queue) : 0)) continue;
-    if (known && source->second->finish_move(origin, in)) continue;
+    Origin move = origin;
+    move.to_outbox = handles_.at(in.front())->identity.is_outbox();
+    if (known && source->second->finish_move(move, in)) continue;
     QueueShard& home = *core_.queue_shards[shard];
     std::vector<std::shared_ptr<QueueHandle>> holders;
     for (QueueId holder : in) holders.push_back(handles_.at(holder));

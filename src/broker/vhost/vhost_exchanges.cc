@@ -273,6 +273,21 @@ Result<void, PeerError> VhostFace::may_publish(const Login& login, std::string_v
   return right ? check_topic_right(*vhost_, &login, Right::write, exchange, routing_key) : right;
 }
 
+Result<std::shared_ptr<QueueHandle>, PeerError> VhostFace::open_for_import(const Login& login,
+                                                                           std::string_view queue) {
+  const std::shared_lock lock(core_.registry.mutex);
+  if (auto right = check_right(*vhost_, &login, Right::write, "exchange", ""); !right)
+    return right.error();
+  if (auto right = check_right(*vhost_, &login, Right::read, "queue", queue); !right)
+    return right.error();
+  const auto entry = vhost_->find_queue(queue);
+  if (!entry) return no_queue(queue, name());
+  const QueueIdentity& its = entry->identity();
+  if (its.exclusive || its.type == QueueType::stream || its.is_outbox())
+    return bad_request(queue_named(queue, name()) + " is exclusive, a stream or an outbox");
+  return entry->handle;
+}
+
 bool VhostFace::may_impersonate(const Login& login) {
   if (login.token) return login.token->has_tag("impersonator");
   std::shared_lock lock(core_.registry.mutex);

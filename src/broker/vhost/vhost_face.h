@@ -65,6 +65,8 @@ class VhostFace final : public VhostPort {
   bool may_lead_to(const std::vector<QueueId>& targets, const QueueHandle& queue) override;
   Result<void, PeerError> may_open_channel(const Login& login) override;
   Result<void, PeerError> may_stay(const Actor& actor) override;
+  Result<std::shared_ptr<QueueHandle>, PeerError> open_for_import(const Login& login,
+                                                                  std::string_view name) override;
   bool may_impersonate(const Login& login) override;
   bool seen_before(std::string_view exchange, const PropertiesView& properties,
                    std::string& value) override;

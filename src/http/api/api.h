@@ -100,6 +100,7 @@ void add_delayed_routes(Router& router, Context& context);
 void add_redrive_routes(Router& router, Context& context);
 void add_stream_routes(Router& router, Context& context);
 void add_failure_routes(Router& router, Context& context);
+void add_import_routes(Router& router, Context& context);
 void add_search_routes(Router& router, Context& context);
 void add_retry_routes(Router& router, Context& context);
 void add_flow_routes(Router& router, Context& context);

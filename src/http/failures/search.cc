@@ -5,6 +5,7 @@
 #include "http/failures/action_words.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
+#include "http/json/record_json.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
@@ -113,8 +114,11 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
 
   BodyWriter writer_of(const std::shared_ptr<MessagePage>& page, std::string end,
                        char between) const {
-    const auto show = [page, day = day, broker = broker, caller = caller](size_t i) {
+    const auto show = [page, day = day, broker = broker, caller = caller,
+                       is_export = format == "jsonl"](size_t i) {
+      Json record = is_export ? record_json(page->messages[i]) : Json();
       ShownMessage shown = shown_found(page->messages[i], day);
+      if (is_export) shown.fields["record"] = std::move(record);
       const auto& holder = page->messages[i].holder;
       shown.fields["holder"] = holder ? holder_json(*broker, caller, *holder) : Json();
       shown.fields["delivered_at"] =
@@ -187,8 +191,7 @@ std::string read_search(Context& context, const Request& request, SearchTask& ta
     return "'format' must be json, jsonl or csv";
   // A spreadsheet takes no more than this in a cell.
   constexpr uint64_t kCellBytesMax = 24'000;
-  std::optional<uint64_t> limit = kListedDefault, payload = task.format == "jsonl"
-                                                                ? kWaitingPayloadBytesMax
+  std::optional<uint64_t> limit = kListedDefault, payload = task.format == "jsonl" ? UINT32_MAX
                                                             : exports ? kCellBytesMax
                                                                       : kPayloadBytesDefault;
   std::string error;

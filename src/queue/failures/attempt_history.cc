@@ -161,6 +161,24 @@ std::string encode_attempt(uint32_t number, uint64_t time_of_day_ms, AttemptKind
   return encoded;
 }
 
+std::string history_of(std::span<const Attempt> attempts, bool is_snoozed, ByteSpan header) {
+  const auto view = attempts.empty() ? PropertiesView() : PropertiesView::parse(header);
+  const std::vector<Attempt> carried = attempts_of(view ? view->headers : ByteSpan(), {});
+  std::string history;
+  for (const Attempt& attempt : attempts.last(std::min(attempts.size(), kAttemptsKept))) {
+    const auto* kind = std::ranges::find(kAttemptKindNames, attempt.kind);
+    const bool is_carried = std::ranges::any_of(carried, [&](const Attempt& one) {
+      return one.number == attempt.number && one.time_of_day_ms == attempt.time_of_day_ms;
+    });
+    if (is_carried || kind == kAttemptKindNames.end()) continue;
+    history += encode_attempt(attempt.number, attempt.time_of_day_ms,
+                              static_cast<AttemptKind>(kind - kAttemptKindNames.begin()),
+                              attempt.consumer, attempt.error);
+  }
+  if (is_snoozed) history += encode_attempt(0, 0, AttemptKind::snooze, {}, {});
+  return history;
+}
+
 bool add_attempt(Lane& lane, const Run& run, std::string_view attempt) {
   bool stored = true;
   for (uint32_t i = 0, count = 0; i < run.count; i += std::max(count, 1U)) {

@@ -223,7 +223,7 @@ uint64_t MessageFacts::failed_ms() const {
     if (!day_) day_ = TimeOfDayMeter().read(home_.shard.clock());
     return std::min(day_->to_broker_ms(*fault->time_of_day_ms), fetched.record.published_ms);
   }
-  if (has_died()) return fetched.record.published_ms;
+  if (has_died()) return fetched.record.first_published_ms();
   const uint64_t time_of_day_ms = last_attempt_time(attempts);
   if (time_of_day_ms == 0) return 0;
   if (!day_) day_ = TimeOfDayMeter().read(home_.shard.clock());

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <array>
 
+#include "tarrymq/runtime/text.h"
+
 namespace tarry {
 namespace {
 
@@ -10,11 +12,7 @@ constexpr size_t kStoredFailureBytes = 2 * sizeof(uint64_t);
 
 }  // namespace
 
-uint64_t FailedJobs::key_of(std::string_view id) {
-  uint64_t hash = 0xcbf29ce484222325;  // FNV-1a
-  for (const char c : id) hash = (hash ^ static_cast<uint8_t>(c)) * 0x100000001b3;
-  return hash;
-}
+uint64_t FailedJobs::key_of(std::string_view id) { return stable_hash(id); }
 
 /// The constructor cannot do this, because it may run on another thread.
 void FailedJobs::load() {
@@ -27,6 +25,9 @@ void FailedJobs::load() {
       const Entry entry{load_be<uint64_t>(rest.data()), load_be<uint64_t>(&rest[sizeof(uint64_t)])};
       numbers_[entry] = first_number_ + entries_.size();
       entries_.push_back(entry);
+      if (queue_.settings().moving == Moving::in &&
+          entry.second >= (kWord | queue_.settings().moving_since_ms))
+        queue_.figures().move_has_news.store(true, std::memory_order_relaxed);
     }
   }
   make_room();
@@ -79,6 +80,31 @@ bool FailedJobs::is_superseded(uint64_t key, uint64_t birthmark) {
   return found != numbers_.end() && (found->first.second & kSuperseded) != 0;
 }
 
+// -- Moves
+
+void FailedJobs::add_word(uint64_t key, uint64_t time_ms) {
+  add(key, kWord | time_ms, false, false);
+  await_store();
+}
+
+uint64_t FailedJobs::last_word_ms(uint64_t key) {
+  load();
+  const auto behind = numbers_.upper_bound({key, UINT64_MAX});
+  if (behind == numbers_.begin()) return 0;
+  const Entry& last = std::prev(behind)->first;
+  return last.first == key && (last.second & kWord) != 0 ? last.second - kWord : 0;
+}
+
+std::optional<FailedJobs::Job> FailedJobs::job_from(uint64_t number) {
+  load();
+  for (number = std::max(number, first_number_); number < first_number_ + entries_.size();
+       ++number) {
+    const auto& [key, mark] = entries_[number - first_number_];
+    if ((mark & kWord) == 0) return Job{number, key, mark % kPersistent, (mark & kSuperseded) != 0};
+  }
+  return std::nullopt;
+}
+
 // -- Pages
 
 void FailedJobs::make_room() {
@@ -105,7 +131,7 @@ void FailedJobs::clear() {
 
 void FailedJobs::hand_over() {
   if (!empty() && queue_.letter_sink()) {
-    FailedJobPages pages;
+    QueuePages pages;
     for (uint64_t first = first_number_; first < first_number_ + entries_.size(); first += kPerPage)
       pages[first / kPerPage] = encode_page(first / kPerPage);
     queue_.letter_sink()->leave_failed_jobs(queue_.id, pages);
@@ -134,7 +160,7 @@ void FailedJobs::store(bool at_once) {
   if (!at_once && queue_.disk_refuses()) return queue_.watch_disk();
   if (!at_once && !awaited_ && *writes_ > 0) return;
   if (std::exchange(awaited_, false)) answers_.wait_for_definition();
-  FailedJobPages pages;
+  QueuePages pages;
   for (const uint64_t page : std::exchange(changed_, {})) pages[page] = encode_page(page);
   ++*writes_;
   broker->store_failed_jobs(queue_.id, pages,

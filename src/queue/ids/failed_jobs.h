@@ -3,6 +3,7 @@
 #include <cstdint>
 #include <deque>
 #include <map>
+#include <optional>
 #include <set>
 #include <string_view>
 #include <utility>
@@ -24,12 +25,29 @@ class FailedJobs {
   /// This hash is stored, so it must never change.
   static uint64_t key_of(std::string_view id);
 
+  /// Takes what a start has found. The other functions do that themselves.
+  void load();
   bool empty();
   void add(uint64_t key, uint64_t birthmark, bool persistent, bool superseded);
   /// Marks the transient jobs with this key, and with `persistent` all of them. The confirms of
   /// this turn wait until that is stored.
   void supersede(uint64_t key, bool persistent);
   bool is_superseded(uint64_t key, uint64_t birthmark);
+
+  // -- Moves. A *word* is a cancel or a replacement while the queue moves in (job-spec 34).
+
+  void add_word(uint64_t key, uint64_t time_ms);
+  /// Returns 0 if there is none.
+  uint64_t last_word_ms(uint64_t key);
+  /// The confirms of this turn wait until all changes are stored.
+  void await_store() { awaited_ = !changed_.empty(); }
+  struct Job {
+    uint64_t number, key, birthmark;
+    bool is_superseded;
+  };
+  /// Returns the first job that has at least this number.
+  std::optional<Job> job_from(uint64_t number);
+
   /// Forgets all jobs, also on the disk.
   void clear();
   /// Does that when the queue ends, after it has left them to the broker for its trash.
@@ -43,9 +61,9 @@ class FailedJobs {
  private:
   using Entry = std::pair<uint64_t, uint64_t>;  // The key, and the birthmark with these flags.
   static constexpr uint64_t kPersistent = uint64_t{1} << 56, kSuperseded = uint64_t{1} << 57;
+  static constexpr uint64_t kWord = uint64_t{1} << 58;  // It has a time in place of a birthmark.
   using Numbers = std::map<Entry, uint64_t>;
 
-  void load();
   Numbers::iterator find(uint64_t key, uint64_t birthmark);
   void mark(Numbers::iterator entry);
   void make_room();

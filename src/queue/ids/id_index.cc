@@ -15,14 +15,15 @@ Ref IdIndex::first_of(const IdHash& id, bool persistent) {
 
 IdIndex::Entry IdIndex::entry_at(Ref ref) {
   const Cell& cell = see(ref);
-  return {cells_.message_of(ref), cell.arrived_ms, cell.body_bytes, cell.persistent};
+  return {cells_.message_of(ref), cell.arrived_ms, cell.body_bytes, cell.persistent,
+          cell.is_imported};
 }
 
 Ref IdIndex::make_cell(const IdHash& id, const Entry& entry) {
   constexpr uint64_t kTimeMask = (uint64_t{1} << 56) - 1;
   const Ref ref = cells_.add(entry.message);
   edit(ref) = {id.check,         id.place, entry.body_bytes, 0, 0, entry.arrived_ms & kTimeMask,
-               entry.persistent, true};
+               entry.persistent, true,     entry.is_imported};
   ++counts_[entry.persistent];
   return ref;
 }

@@ -24,7 +24,7 @@ class IdIndex {
   struct Entry {
     uint64_t message = 0, arrived_ms = 0;
     uint32_t body_bytes = 0;
-    bool persistent = false;
+    bool persistent = false, is_imported = false;
   };
   enum class Verdict : uint8_t { keep, remove, stop };
 
@@ -72,7 +72,7 @@ class IdIndex {
     uint32_t place, body_bytes;
     Ref next, previous;
     uint64_t arrived_ms : 56;
-    bool persistent : 1, in_use : 1;
+    bool persistent : 1, in_use : 1, is_imported : 1;
   };
   static_assert(sizeof(Cell) == kCellBytes);
   struct Unlinked {

@@ -141,26 +141,29 @@ bool JobIds::note_stored(const Lane& lane, const Position& position, const Recor
   }
   if (!replaces_) return true;
   if (!failed_.empty()) failed_.supersede(key_in(record.header).value_or(0), record.persistent);
+  if (queue_.settings().moving == Moving::in) note_word(key_in(record.header).value_or(0));
   return added && withdraw(id, &entry, publisher_);
 }
 
-void JobIds::cancel(const CancelRequest& request) {
+Answers::Verdict JobIds::cancel(const CancelRequest& request) {
   std::optional<Withdrawn> done;
   if (queue_.has_ids() && !queue_.gone() && !queue_.ending() && known_.complete())
     done = withdraw(known_.hash_of(request.id), nullptr, request.from.connection);
-  if (!done) return answers_.confirm(request, Answers::Verdict::refused);
-  failed_.supersede(FailedJobs::key_of(request.id), true);
-  // A message that was not found may have ended so lately that a crash would bring it back.
-  const bool hit = done->count > 0 && done->all_in_time;
-  answers_.confirm(request, hit ? Answers::Verdict::accepted : Answers::Verdict::missed,
-                   answers_.when_stored(true));
+  if (!done) return Answers::Verdict::refused;
+  const uint64_t key = FailedJobs::key_of(request.id);
+  failed_.supersede(key, true);
+  note_word(key);
+  return done->count > 0 && done->all_in_time ? Answers::Verdict::accepted
+                                              : Answers::Verdict::missed;
 }
 
-std::optional<JobIds::Withdrawn> JobIds::withdraw(const IdHash& id, const IdIndex::Entry* successor,
-                                                  ConnectionId by) {
+std::optional<JobIds::Withdrawn> JobIds::withdraw(
+    const IdHash& id, const IdIndex::Entry* successor, ConnectionId by,
+    const std::function<bool(const IdIndex::Entry&)>& only) {
   Withdrawn done;
   const auto judge = [&](const IdIndex::Entry& entry) {
-    if (successor && successor->message == entry.message) return IdIndex::Verdict::keep;
+    if ((successor && successor->message == entry.message) || (only && !only(entry)))
+      return IdIndex::Verdict::keep;
     if (known_.is_live(entry)) {
       const bool after_barrier = successor && entry.persistent && queue_.identity.durable;
       holders_.note_withdrawal(id.check, entry.message);
@@ -213,6 +216,7 @@ bool JobIds::is_superseded(const PublishRequest& retry) {
 void JobIds::end_turn(uint64_t messages) {
   known_.sweep(messages);
   failed_.store(false);
+  if (queue_.settings().moving == Moving::in || !new_words_.empty()) end_turn_of_words();
 }
 
 }  // namespace tarry

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <optional>
 #include <set>
@@ -9,6 +10,7 @@
 #include "queue/ids/holders.h"
 #include "queue/ids/known_ids.h"
 #include "queue/ids/withdrawals.h"
+#include "tarrymq/queue/message_record.h"
 
 namespace tarry {
 
@@ -41,8 +43,20 @@ class JobIds final : public LetterWatcher {
               const HeldMessages* held_earlier);
   /// Returns false if the publish must not be confirmed, because it may have replaced too little.
   bool note_stored(const Lane& lane, const Position& position, const RecordParts& record);
-  void cancel(const CancelRequest& request);
+  /// The caller confirms it. Unless it is refused, that has to wait for the disk.
+  Answers::Verdict cancel(const CancelRequest& request);
   void note_letter(const DeadLetter& letter) override;
+
+  // -- What a move brings (moved_jobs.cc). `published_ms` is the record's, in broker time.
+
+  /// Returns false if it has answered the job, because that is not to be stored.
+  bool admits_moved_job(const PublishRequest& job, const MessageRecord& record,
+                        uint64_t published_ms);
+  /// Withdraws the messages that give way to a stored job. These two return false if the index has
+  /// failed.
+  bool end_moved_job(const PublishRequest& job, const MessageRecord& record, uint64_t published_ms);
+  /// Takes a cancel or a failed job.
+  bool take_moved_word(const MessageRecord& record, uint64_t published_ms);
 
   // -- The turn
 
@@ -67,8 +81,13 @@ class JobIds final : public LetterWatcher {
   bool keep_origin(const PublishRequest& duplicate);
   /// Returns nothing if the index has failed. `successor` is null for a cancel.
   std::optional<Withdrawn> withdraw(const IdHash& id, const IdIndex::Entry* successor,
-                                    ConnectionId by);
+                                    ConnectionId by,
+                                    const std::function<bool(const IdIndex::Entry&)>& only = {});
   void supersede_dying(uint64_t message);
+  void note_word(uint64_t key);
+  void end_turn_of_words();
+  uint64_t last_word_ms(uint64_t key);
+  bool gives_way(const IdIndex::Entry& entry, uint64_t published_ms) const;
 
   QueueContext& queue_;
   Lanes& lanes_;
@@ -80,6 +99,7 @@ class JobIds final : public LetterWatcher {
   FailedJobs failed_;
   std::set<uint64_t> superseded_dying_;  // messages, until their letters have been made
   std::map<uint64_t, uint64_t> copies_;  // the message that a worker has published for one it held
+  std::map<uint64_t, uint64_t> new_words_, unstored_words_;  // their times by key
   LazySweep dying_sweep_, copies_sweep_;
 
   // What check() has found for note_stored().

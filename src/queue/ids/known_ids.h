@@ -14,10 +14,17 @@
 
 namespace tarry {
 
+inline uint64_t imported_ms_of(const RecordView& record) { return record.imported_ms; }
+inline uint64_t imported_ms_of(const RecordParts& record) {
+  const bool is_imported = record.origin && ImportMark::is_in(*record.origin);
+  return is_imported ? ImportMark::of(*record.origin).published_ms : 0;
+}
+
 /// `record` is a RecordParts or a RecordView.
 IdIndex::Entry id_entry_of(const Lane& lane, const Position& position, const auto& record) {
-  return {message_id(lane.number, position), record.published_ms,
-          static_cast<uint32_t>(record.body.size()), record.persistent};
+  const uint64_t imported_ms = imported_ms_of(record);
+  return {message_id(lane.number, position), imported_ms != 0 ? imported_ms : record.published_ms,
+          static_cast<uint32_t>(record.body.size()), record.persistent, imported_ms != 0};
 }
 
 /// Keeps the IdIndex complete and small. It reads the ids from the logs (job-spec 19), which stay

@@ -184,7 +184,7 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
   if (facts.state == MessageState::waiting || !has_bounds(filter)) return true;
   const uint64_t failed_ms = facts.failed_ms();
   return is_within(filter, filter.count_min || filter.count_max ? facts.failed_attempts() : 0,
-                   failed_ms > 0 ? failed_ms : record.published_ms);
+                   failed_ms > 0 ? failed_ms : record.first_published_ms());
 }
 
 bool large_body_may_match(const MessageFilter& filter, const QueueContext& queue,

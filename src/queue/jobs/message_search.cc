@@ -6,6 +6,7 @@
 #include "queue/failures/attempt_history.h"
 #include "queue/jobs/message_match.h"
 #include "queue/jobs/waiting_listing.h"
+#include "queue/moving/recorded_state.h"
 #include "queue/retries/verdict.h"
 
 namespace tarry {
@@ -300,7 +301,9 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
     message.snoozed = facts.is_snoozed();
     message.cause = facts.cause();
     message.cause_id = facts.cause_id();
-    message.published_ms = facts.fetched.record.published_ms;
+    message.published_ms = facts.fetched.record.first_published_ms();
+    const bool waits = key.state == MessageState::waiting && is_in_companion(facts.state);
+    message.record = record_of(queue_, lane, facts.fetched, waits ? &place : nullptr, day_);
     message.attempts = attempts_of(facts.properties.headers, facts.attempts);
     if (segment->standing(place.position.ordinal) == Standing::out) {
       constexpr uint64_t kDeliveriesPerStep = 256;
@@ -319,6 +322,7 @@ class MessageSearch final : public QueueJob, public RecordWalk::Visitor {
   MessageMatcher matcher_{parts_, query_.filter, query_.act};
   const bool allows_ready_ = query_.filter.allows(MessageState::ready);
   const bool names_unacked_ = std::ranges::count(query_.filter.states, MessageState::unacked) > 0;
+  const TimeOfDay day_ = TimeOfDayMeter().read(queue_.shard.clock());
   Stage stage_ = Stage::dead;
   SearchResult result_;
   std::map<MessageKey, DueEntry> page_;  // Only a waiting message has more than its place there.

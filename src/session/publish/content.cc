@@ -43,6 +43,7 @@ void Channel::on_header(ByteSpan payload) {
 
 /// A wrong guess costs a copy of the file, or a needless sync.
 bool Channel::is_bound_for_quorum(const PropertiesView& view) {
+  if (imports_) return true;
   const RouteParts names = split_route(as_bytes(content_.route));
   RouteTargets targets;
   VhostPort& vhost = connection_.vhost();

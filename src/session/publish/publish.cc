@@ -222,17 +222,28 @@ Channel::Fate Channel::publish_to_only_queue(PublishRequest& request, bool manda
   static const PropertiesView without_keys;
   const std::string route = make_route("", only_queue_);
   Way way = cached_way(as_bytes(route), without_keys);
+  if (!way.targets && imports_) {
+    const uint64_t version = connection_.vhost().topology_version();
+    auto queue = connection_.vhost().open_for_import(connection_.login(), only_queue_);
+    if (!queue) {
+      connection_.fail(this, queue.error());
+      return Fate::refused;
+    }
+    RouteTargets targets{std::move(*queue)};
+    way.targets = routes_.put(as_bytes(route), version, targets, nullptr);
+  }
   if (!way.targets) way = ask_way(as_bytes(route), without_keys);
   if (!way.targets) return Fate::refused;
   connection_.touch(*this);
-  request.persistent = view.delivery_mode == 2;
+  request.persistent = view.delivery_mode == 2 || imports_;
+  if (imports_) request.errand = Errand::import;
   if (request.body.in_transient_file() &&
       (request.persistent || any_stores_every_message(*way.targets)))
     return publish_through_file({request.route, request.header, request.body, mandatory}, true);
   ++published_;
   request.priority = view.priority;
   // A dead letter has lost its expiration, so a client has published this message again.
-  request.hops = view.has_death && !view.expiration ? 1 : 0;
+  request.hops = view.has_death && !view.expiration && !imports_ ? 1 : 0;
   request.has_delivery_count = view.has_delivery_count;
   request.has_fault = view.has_fault;
   if (view.has_delivery_count) {

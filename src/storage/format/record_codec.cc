@@ -71,7 +71,11 @@ RecordView decode_record(const std::byte* p, const RecordHead& head) {
   view.hops = head.hops;
   const std::byte* at = p + kHeadBytes;
   if (head.flags & (kFlagOrigin | kFlagCounter)) [[unlikely]] {
-    if (head.flags & kFlagOrigin) view.birthmark = load_le<uint64_t>(at + 16) >> 8;
+    if (head.flags & kFlagOrigin) {
+      view.birthmark = load_le<uint64_t>(at + 16) >> 8;
+      if (load_le<uint64_t>(at) >> 63 != 0)
+        view.imported_ms = ImportMark::of(decode_origin(p)).published_ms;
+    }
     at = p + head.fixed_bytes();
     if (head.flags & kFlagCounter) view.counter = load_le<uint32_t>(at - kCounterBytes);
   }

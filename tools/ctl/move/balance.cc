@@ -24,6 +24,7 @@ void Balance::note_shovels(const std::map<QueuePlace, Shovels::Status>& shovels)
   }
   for (const auto& [place, shovel] : shovels) {
     Account& account = accounts_[place];
+    if (!account.moved.last && has_looked_) account.moved.last = 0;
     if (!account.moved.last) account.moved_before = shovel.moved;
     const std::string node = std::exchange(account.node, shovel.node);
     if (!node.empty() && node != shovel.node) {

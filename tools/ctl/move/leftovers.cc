@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "ctl/failures/import_file.h"
 #include "ctl/move/definitions.h"
 
 namespace ctl {
@@ -115,14 +116,25 @@ std::vector<Leftover> Leftovers::of_messages(const Survey& there, const Json& ov
   return left;
 }
 
-std::vector<Leftover> Leftovers::of_trash(const Json& failures) const {
+std::vector<Leftover> Leftovers::copy_trashes(Client& there, Client& here,
+                                              const VhostFilter& vhosts) const {
+  const Json failures = there.get(path_in(vhosts, "failures"));
   std::map<QueuePlace, uint64_t> dropped;
   for (const Json& cause : at_path(failures, "causes"))
     dropped[{text_at(cause, "vhost"), text_at(cause, "queue")}] += number_at(cause, "dropped");
   std::vector<Leftover> left;
   for (const auto& [place, count] : dropped) {
     if (count == 0 || options_.leaves("queue", place.second)) continue;
-    left.push_back({queue_label(place) + ": its trash has " + counted(count, "dropped message"),
+    ImportFile file;
+    const Query query{{"format", "jsonl"}, {"state", "dropped"}, {"stored_in", place.second}};
+    there.download(with_query(path("messages", place.first), query),
+                   [&file](std::string_view bytes) { return file.append(bytes); });
+    ImportFile::Counts counts;
+    std::string why;
+    file.send(here, {}, counts, [&why](uint64_t, const std::string& reason) { why = reason; });
+    if (counts.failed == 0) continue;
+    left.push_back({queue_label(place) + ": its trash has " + counted(counts.failed, "message") +
+                        " that cannot be copied: " + why,
                     "queue:" + place.second});
   }
   return left;

@@ -25,8 +25,9 @@ class Leftovers {
   /// Returns the queues and exchanges whose messages no shovel moves. `overview` is the old
   /// broker's.
   std::vector<Leftover> of_messages(const Survey& there, const Json& overview) const;
-  /// Returns the queues that have dropped messages in their trash, by an old TarryMQ's `failures`.
-  std::vector<Leftover> of_trash(const Json& failures) const;
+  /// Copies the dropped messages in the trashes of an old TarryMQ, and returns the queues for which
+  /// that has failed.
+  std::vector<Leftover> copy_trashes(Client& there, Client& here, const VhostFilter& vhosts) const;
 
  private:
   const MoveOptions& options_;

@@ -157,7 +157,14 @@ class Move {
     } catch (const Failure& failure) {
       throw Failure{failure.code, "the old broker: " + failure.line};
     }
-    balance_.acks_include_all = at_path(overview_, "product_name") == "TarryMQ";
+    const bool is_tarrymq = at_path(overview_, "product_name") == "TarryMQ";
+    balance_.acks_include_all = is_tarrymq;
+    if (is_tarrymq && !hand_overs_.enable()) {
+      remark(
+          "the old broker is older than 0.27, so its waiting jobs fall due there, and a cancel "
+          "here misses them; upgrade it first to move them");
+    }
+    hand_overs_.look(survey_);
     queues_here_ = queues_of(here_, vhosts_);
   }
 
@@ -269,6 +276,7 @@ class Move {
     if (first) session_.confirm(plan);
     for (const Json& line : at_path(here_.send("POST", path("definitions"), copy), "skipped"))
       remark("skipped or changed: " + cell(line));
+    hand_overs_.expect_jobs();
     queues_here_ = queues_of(here_, vhosts_);
   }
 
@@ -294,7 +302,7 @@ class Move {
   /// they are to stay.
   /// Time counts only up to its `start`, because a slow step must not pass for a quiet one.
   bool step(MoveClock::time_point start) {
-    survey_ = Survey::of(there_, vhosts_);
+    look_again();
     try {
       copy_definitions();
     } catch (const Failure&) {
@@ -311,10 +319,9 @@ class Move {
     left_ = leftovers_.of_definitions(definitions_, here_.get(path("definitions")), vhosts_, true);
     std::ranges::move(leftovers_.of_messages(survey_, overview_), std::back_inserter(left_));
     if (at_path(overview_, "product_name") == "TarryMQ") {
-      std::ranges::move(leftovers_.of_trash(there_.get(path_in(vhosts_, "failures"))),
-                        std::back_inserter(left_));
+      std::ranges::move(leftovers_.copy_trashes(there_, here_, vhosts_), std::back_inserter(left_));
     }
-    if (left_.empty() && !options_.keep_links) remove_links(here_, vhosts_);
+    if (left_.empty() && !options_.keep_links) hand_overs_.end(seconds(session_.target.timeout_s));
     return true;
   }
 
@@ -331,7 +338,13 @@ class Move {
                               "again; start a worker here before you stop the last one there"));
       shovels_.hurry(place);
     }
-    if (!restored.empty()) survey_ = Survey::of(there_, vhosts_);
+    if (!restored.empty()) look_again();
+  }
+
+  void look_again() {
+    Survey survey = Survey::of(there_, vhosts_);
+    hand_overs_.look(survey);
+    survey_ = std::move(survey);
   }
 
   void report_trouble(const QueuePlace& place) {
@@ -348,12 +361,28 @@ class Move {
     }
   }
 
+  void carry_out(const Planner::Plan& plan) {
+    for (const auto& [place, wish] : plan.wishes) {
+      if (wish.pace != Pace::whole) continue;
+      hand_overs_.begin(place);
+      if (survey_.consumers.contains(place) && !readers_.were_here(place)) {
+        remark(line_about(place,
+                          "a job was cancelled or replaced here, so all its jobs come here; "
+                          "move its consumers now, because they get none there"));
+      }
+    }
+    shovels_.set(plan.wishes);
+  }
+
   /// Brings the shovels in step with what the brokers have shown, and shows what is left. Returns
   /// whether a difference keeps messages or clients there.
   bool act() {
     readers_.note(survey_, queues_here_);
-    if (!options_.dry_run) keep_leases();
-    shovels_.read_status();
+    if (!options_.dry_run) {
+      keep_leases();
+      hand_overs_.expect_jobs();
+    }
+    shovels_.read_status(hand_overs_);
     balance_.note_shovels(shovels_.status());
     for (const auto& [place, queue] : survey_.queues) {
       balance_.note_queue(queue, why_it_stays(queue, queue_at(queues_here_, place), options_),
@@ -364,10 +393,10 @@ class Move {
     if (!survey_.clients.empty()) used_at_ = MoveClock::now();
     const bool is_deserted =
         !options_.dry_run && survey_.clients.empty() && MoveClock::now() - used_at_ >= settle_;
-    Planner::Plan plan = planner_.plan(
-        {survey_, queues_here_, readers_, differences_, shovels_.status(), is_deserted});
+    Planner::Plan plan = planner_.plan({survey_, queues_here_, readers_, differences_,
+                                        shovels_.status(), hand_overs_, is_deserted});
     if (plan.is_busy) busy_at_ = MoveClock::now();
-    if (!options_.dry_run) shovels_.set(plan.wishes);
+    if (!options_.dry_run) carry_out(plan);
     progress_.show(std::move(plan.rows), survey_.clients, plan.is_busy);
     return plan.is_hindered;
   }
@@ -384,6 +413,7 @@ class Move {
   Survey survey_;
   Queues queues_here_;
 
+  HandOvers hand_overs_{there_, here_, vhosts_};
   Shovels shovels_;
   Readers readers_{settle_ / 3};
   Leases leases_{there_, here_};

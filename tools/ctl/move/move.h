@@ -16,6 +16,9 @@ namespace ctl {
 /// The consumer tag of the move's shovels, and the start of their names.
 constexpr const char* kMoveName = "tarry.move";
 
+/// The start of the name of a queue's outbox (hand_overs.h).
+constexpr std::string_view kOutbox = "amq.move-";
+
 using QueuePlace = std::pair<std::string, std::string>;  // the vhost and the name
 using Queues = std::map<QueuePlace, Json>;
 using MoveClock = std::chrono::steady_clock;
@@ -38,6 +41,11 @@ inline bool is_brokers_name(const std::string& name) {
 
 inline QueuePlace place_of(const Json& queue) {
   return {text_at(queue, "vhost"), text_at(queue, "name")};
+}
+
+/// Returns the queue in which a delayed exchange holds its messages.
+inline QueuePlace holding_place(const Json& exchange) {
+  return {text_at(exchange, "vhost"), "amq.delayed-" + text_at(exchange, "name")};
 }
 
 inline const Json& queue_at(const Queues& queues, const QueuePlace& place) {

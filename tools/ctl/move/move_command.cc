@@ -34,6 +34,24 @@ OldAddress read_old_uri(std::string_view text, VhostFilter& vhosts, Target& api)
   return old;
 }
 
+void remove_links_of_move(Session& session, const VhostFilter& vhosts, const MoveOptions& options,
+                          const Target& api) {
+  Client& here = session.client();
+  if (!empties_outbox(here, vhosts)) {
+    end_moves_here(here, vhosts);
+  } else if (options.from.empty()) {
+    throw Failure{kExitUsage,
+                  "the old broker hands over its jobs to these links, and has to stop that first; "
+                  "name it as you did for the move, or if it is gone, use delete_shovel"};
+  } else {
+    Client there(api);
+    HandOvers hand_overs(there, here, vhosts);
+    hand_overs.enable();
+    hand_overs.end(std::chrono::seconds(session.target.timeout_s));
+  }
+  session.say("the links of the move are removed");
+}
+
 void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options) {
   Target api;
   api.option = "--management";
@@ -44,10 +62,9 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
     throw Failure{kExitUsage, "move_from needs the old broker, as in amqp://user:password@old"};
   const OldAddress old =
       options.from.empty() ? OldAddress() : read_old_uri(options.from, vhosts, api);
-  if (options.remove_links) {
-    remove_links(session.client(), vhosts);
-    return session.say("the links of the move are removed");
-  }
+  if (tarry::in_lower_case(options.management).starts_with("http://")) api.port = Target().port;
+  if (!options.management.empty()) api.read_uri(options.management);
+  if (options.remove_links) return remove_links_of_move(session, vhosts, options, api);
   if (!options.dry_run && has_token(session.target.password) &&
       is_by_token(session.client().get("/api/whoami"))) {
     throw Failure{kExitForbidden,
@@ -55,8 +72,6 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
                   "outlive the token; log in as a local administrator, whom add_user can create "
                   "and auth_backends must allow"};
   }
-  if (tarry::in_lower_case(options.management).starts_with("http://")) api.port = Target().port;
-  if (!options.management.empty()) api.read_uri(options.management);
   run_move(session, options, old, vhosts, api);
 }
 

@@ -79,7 +79,7 @@ bool Planner::waits_by_expiration(const Json& queue, Readers& readers) {
 std::string Planner::choose_pace(const Situation& now, const Json& queue, const Json& here,
                                  bool is_published, Pace& pace) {
   const QueuePlace place = place_of(queue);
-  const uint64_t messages = length_of(queue);
+  const uint64_t messages = now.hand_overs.suits(queue) ? messages_in(queue) : length_of(queue);
   // While a client is left there, it may want these messages, or be about to reconnect.
   const bool is_left_over = now.is_deserted && messages > 0;
   if (!is_left_over) draining_.erase(place);
@@ -102,6 +102,7 @@ std::string Planner::choose_pace(const Situation& now, const Json& queue, const 
     pace = Pace::all;
     return kDrainNote;
   }
+  if (now.hand_overs.is_paused(place)) return "it is paused there; resume it to let its jobs move";
   if (now.there.consumers.contains(place) || now.readers.are_there(place))
     return "move its consumers";
   if (messages == 0 && number_at(queue, "messages_planned") > 0)
@@ -113,6 +114,44 @@ std::string Planner::choose_pace(const Situation& now, const Json& queue, const 
   if (messages > 0 && pace != Pace::all && !now.readers.are_here(place))
     return "no consumer; a shovel drains it when all clients have left";
   return is_published ? "move its publishers" : "its last messages are on their way";
+}
+
+/// The jobs of a queue with ids must all be on one broker, or a cancel on the other would miss
+/// them. So they move at the first sign of use here, and no shovel shares them before that.
+bool Planner::choose_whole_pace(const Situation& now, const Json& queue, const Json& here,
+                                bool is_published, Pace& pace, std::string& note) {
+  const QueuePlace place = place_of(queue);
+  const HandOvers& hand_overs = now.hand_overs;
+  const bool has_ids = hand_overs.has_ids(place);
+  const bool is_used_here = now.readers.were_here(place) || hand_overs.has_cancels_here(place);
+  if (!hand_overs.has_begun(place)) note = choose_pace(now, queue, here, is_published, pace);
+  const bool begins = pace == Pace::all || (has_ids && (is_used_here || now.is_deserted) &&
+                                            note != kWaitNote && !would_overflow(queue, here));
+  if (!begins && !hand_overs.has_begun(place)) return !has_ids || is_used_here;
+  pace = Pace::whole;
+  note = now.there.consumers.contains(place) ? "its jobs come here, so its consumers there get none"
+         : is_published                      ? "move its publishers"
+                                             : "all its jobs are on their way";
+  return true;
+}
+
+/// A message that fell due here could miss a worker that is still there, so these move last.
+void Planner::plan_exchanges(const Situation& now, Plan& plan) const {
+  for (const Json& exchange : now.there.exchanges) {
+    if (options_.leaves("exchange", text_at(exchange, "name"))) continue;
+    const QueuePlace holding = holding_place(exchange);
+    const bool is_empty = number_at(exchange, "messages_delayed") == 0;
+    const bool moves = now.hand_overs.has_begun(holding) ||
+                       (now.is_deserted && !is_empty && now.hand_overs.suits(exchange));
+    if (moves) plan.wishes[holding] = {Pace::whole, Need::now, is_empty};
+    if (is_empty) continue;
+    plan.is_busy = true;
+    plan.rows.push_back({{"vhost", exchange.at("vhost")},
+                         {"queue", exchange.at("name")},
+                         {"messages", exchange.at("messages_delayed")},
+                         {"note", moves ? "delayed exchange: its messages are on their way"
+                                        : "delayed exchange: its messages fall due there"}});
+  }
 }
 
 Planner::Plan Planner::plan(const Situation& now) {
@@ -132,7 +171,8 @@ Planner::Plan Planner::plan(const Situation& now) {
     const bool is_consumed = consumers != now.there.consumers.end();
     const bool is_published = is_published_to(queue);
     const bool is_used = messages_in(queue) > 0 || is_consumed || is_published ||
-                         status.pending > 0 || !queue.contains("messages");
+                         status.pending > 0 || !queue.contains("messages") ||
+                         now.hand_overs.has_ids_left(place);
     std::string note = why_it_stays(queue, here, options_);
     plan.is_busy = plan.is_busy || (is_used && note.empty());
     if (!note.empty()) {
@@ -149,12 +189,19 @@ Planner::Plan Planner::plan(const Situation& now) {
       note = "held back: " + held->second;
     } else {
       Shovels::Wish& wish = plan.wishes[place];
-      note = choose_pace(now, queue, here, is_published, wish.pace);
+      bool has_shovel = true;
+      if (now.hand_overs.suits(queue)) {
+        has_shovel = choose_whole_pace(now, queue, here, is_published, wish.pace, note);
+      } else {
+        note = choose_pace(now, queue, here, is_published, wish.pace);
+      }
+      plan.is_busy |= wish.pace == Pace::whole && !now.hand_overs.has_begun(place);
       if (!status.error.empty()) note = status.error;
       wish.need = now.readers.have_worked(place) ? Need::likely : Need::unlikely;
-      if (wish.pace == Pace::all || now.readers.were_here(place)) wish.need = Need::now;
+      if (wish.pace != Pace::on_demand || now.readers.were_here(place)) wish.need = Need::now;
       wish.can_rest = queue.contains("messages") && length_of(queue) == 0 && status.pending == 0 &&
                       (now.is_deserted || !deletes_itself(queue));
+      if (!has_shovel) plan.wishes.erase(place);
     }
     if (!is_used) continue;
     plan.rows.push_back({{"vhost", place.first},
@@ -164,16 +211,7 @@ Planner::Plan Planner::plan(const Situation& now) {
                          {"publishing", is_published},
                          {"note", note}});
   }
-  for (const Json& exchange : now.there.exchanges) {
-    if (number_at(exchange, "messages_delayed") == 0 ||
-        options_.leaves("exchange", text_at(exchange, "name")))
-      continue;
-    plan.is_busy = true;
-    plan.rows.push_back({{"vhost", exchange.at("vhost")},
-                         {"queue", exchange.at("name")},
-                         {"messages", exchange.at("messages_delayed")},
-                         {"note", "delayed exchange: its messages fall due there"}});
-  }
+  plan_exchanges(now, plan);
   return plan;
 }
 

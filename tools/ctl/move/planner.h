@@ -18,6 +18,7 @@ class Planner {
     Readers& readers;
     const Differences& held;
     const std::map<QueuePlace, Shovels::Status>& shovels;
+    const HandOvers& hand_overs;
     bool is_deserted;  // The old broker has had no client for some time.
   };
   struct Plan {
@@ -39,6 +40,10 @@ class Planner {
   /// Returns the note for a queue whose shovel can run.
   std::string choose_pace(const Situation& now, const Json& queue, const Json& here,
                           bool is_published, Pace& pace);
+  /// Does the same for a queue that can move whole. Returns false if it gets no shovel yet.
+  bool choose_whole_pace(const Situation& now, const Json& queue, const Json& here,
+                         bool is_published, Pace& pace, std::string& note);
+  void plan_exchanges(const Situation& now, Plan& plan) const;
   bool waits_by_expiration(const Json& queue, Readers& readers);
   bool is_published_to(const Json& queue);
 

@@ -33,7 +33,7 @@ void remove_parameter(Client& here, const Json& link) {
 Shovels::Shovels(Client& here, OldAddress old, VhostFilter vhosts, Remark remark)
     : here_(here), old_(std::move(old)), vhosts_(std::move(vhosts)), remark_(std::move(remark)) {}
 
-void Shovels::read_status() {
+void Shovels::read_status(const HandOvers& hand_overs) {
   const Json::array_t shovels = own_entries(here_, vhosts_, path("shovels"));
   status_.clear();
   for (const Json& one : shovels) {
@@ -41,9 +41,14 @@ void Shovels::read_status() {
     const bool is_hindered =
         number_at(one, "pending") > 0 &&
         (at_path(one, "blocked_status") != "running" || number_at(one, "refused") > 0);
-    status_[{text_at(one, "vhost"), text_at(one, "src_queue")}] = {
-        number_at(one, "forwarded"), number_at(one, "pending"), text_at(one, "node"),
-        is_down || is_hindered ? text_at(one, is_down ? "reason" : "last_error") : "", is_down};
+    const QueuePlace place{text_at(one, "vhost"), text_at(one, "dest_queue")};
+    // The shovel of an outbox also counts ids and cancels.
+    const bool is_whole = text_at(one, "src_queue") != place.second;
+    if (!is_whole) moved_before_[place] = number_at(one, "forwarded");
+    status_[place] = {moved_before_[place] + hand_overs.handed_over(place),
+                      number_at(one, "pending"), text_at(one, "node"),
+                      is_down || is_hindered ? text_at(one, is_down ? "reason" : "last_error") : "",
+                      is_down};
   }
 }
 
@@ -60,6 +65,7 @@ Json Shovels::value_of(const QueuePlace& place, Pace pace) const {
              {"dest-keep-user-id", true},
              {"dest-as-is", true},
              {"reconnect-delay", 1}};
+  if (pace == Pace::whole) value["src-queue"] = std::string(kOutbox) + queue;
   if (pace == Pace::on_demand) value["dest-on-demand"] = true;
   return value;
 }
@@ -143,6 +149,12 @@ void Shovels::hurry(const QueuePlace& place) {
 void remove_links(Client& here, const VhostFilter& vhosts) {
   for (const Json& link : own_entries(here, vhosts, path("parameters", "shovel")))
     remove_parameter(here, link);
+}
+
+bool empties_outbox(Client& here, const VhostFilter& vhosts) {
+  return std::ranges::any_of(
+      own_entries(here, vhosts, path("parameters", "shovel")),
+      [](const Json& link) { return text_at(link, "value.src-queue").starts_with(kOutbox); });
 }
 
 }  // namespace ctl

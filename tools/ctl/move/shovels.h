@@ -1,11 +1,15 @@
 #pragma once
 
-#include "ctl/move/move.h"
+#include "ctl/move/hand_overs.h"
 
 namespace ctl {
 
 /// What a queue's shovel moves.
-enum class Pace : uint8_t { on_demand, all };
+enum class Pace : uint8_t {
+  on_demand,
+  all,
+  whole,  ///< It empties the outbox, which also gets the waiting jobs (hand_overs.h).
+};
 
 /// Keeps one shovel for each queue that a move asks for.
 class Shovels {
@@ -27,7 +31,7 @@ class Shovels {
 
   Shovels(Client& here, OldAddress old, VhostFilter vhosts, Remark remark);
 
-  void read_status();
+  void read_status(const HandOvers& hand_overs);
   const std::map<QueuePlace, Status>& status() const { return status_; }
   /// Declares, changes and removes shovels, and leaves those alone that are as they should be.
   void set(const std::map<QueuePlace, Wish>& wishes);
@@ -46,11 +50,14 @@ class Shovels {
   const VhostFilter vhosts_;
   const Remark remark_;
   std::map<QueuePlace, Status> status_;
+  std::map<QueuePlace, uint64_t> moved_before_;  // by the shovel that a queue had before its outbox
   size_t idle_max_ = 1000;
   bool was_refused_ = false;  // A shovel that is needed now has found no memory.
 };
 
 /// Removes the shovels of a move.
 void remove_links(Client& here, const VhostFilter& vhosts);
+/// Returns whether one of them empties an outbox.
+bool empties_outbox(Client& here, const VhostFilter& vhosts);
 
 }  // namespace ctl

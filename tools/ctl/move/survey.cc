@@ -83,9 +83,7 @@ Survey Survey::of(Client& there, const VhostFilter& vhosts) {
   found.operator_policies = list("operator-policies");
   // LavinMQ counts such messages in an internal queue, RabbitMQ at the exchange, and TarryMQ both.
   for (const Json& exchange : found.exchanges) {
-    const auto [vhost, name] = place_of(exchange);
-    if (number_at(exchange, "messages_delayed") > 0)
-      found.queues.erase({vhost, "amq.delayed-" + name});
+    if (number_at(exchange, "messages_delayed") > 0) found.queues.erase(holding_place(exchange));
   }
   return found;
 }

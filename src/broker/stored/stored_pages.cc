@@ -1,4 +1,4 @@
-#include "broker/stored/failed_job_pages.h"
+#include "broker/stored/stored_pages.h"
 
 #include <utility>
 
@@ -7,18 +7,15 @@
 #include "tarrymq/storage/trash_id.h"
 
 namespace tarry {
-namespace {
 
-std::string failed_jobs_key(uint64_t queue, uint64_t page) {
-  return definition::parameter_key(StoredFailedJobs::kComponent, "",
+std::string StoredPages::key_of(uint64_t queue, uint64_t page) const {
+  return definition::parameter_key(component_, "",
                                    std::to_string(queue) + "/" + std::to_string(page));
 }
 
-}  // namespace
-
-bool StoredFailedJobs::restore(std::string_view name, std::string value) {
+bool StoredPages::restore(std::string_view component, std::string_view name, std::string value) {
   const size_t slash = name.find('/');
-  if (slash == std::string_view::npos) return false;
+  if (component != component_ || slash == std::string_view::npos) return false;
   const auto queue = whole_number<uint64_t>(name.substr(0, slash));
   const auto page = whole_number<uint64_t>(name.substr(slash + 1));
   if (!queue || !page) return false;
@@ -26,32 +23,32 @@ bool StoredFailedJobs::restore(std::string_view name, std::string value) {
   return true;
 }
 
-void StoredFailedJobs::note_queue(QueueId queue) {
+void StoredPages::note_queue(QueueId queue) {
   const std::lock_guard lock(mutex_);
   by_queue_.insert(unused_.extract(queue.value));
 }
 
-void StoredFailedJobs::erase_unused(DefinitionBatch& batch) {
+void StoredPages::erase_unused(DefinitionBatch& batch) {
   for (const auto& [queue, pages] : std::exchange(unused_, {})) {
-    for (const auto& [page, text] : pages) batch.erases.push_back(failed_jobs_key(queue, page));
+    for (const auto& [page, text] : pages) batch.erases.push_back(key_of(queue, page));
   }
 }
 
-FailedJobPages StoredFailedJobs::take(QueueId queue) {
+QueuePages StoredPages::take(QueueId queue) {
   const std::lock_guard lock(mutex_);
   auto node = by_queue_.extract(queue.value);
-  return node ? std::move(node.mapped()) : FailedJobPages();
+  return node ? std::move(node.mapped()) : QueuePages();
 }
 
-void StoredFailedJobs::put(QueueId queue, FailedJobPages pages) {
+void StoredPages::put(QueueId queue, QueuePages pages) {
   const std::lock_guard lock(mutex_);
   by_queue_[queue.value] = std::move(pages);
 }
 
-void StoredFailedJobs::move(QueueId from, QueueId to, DefinitionBatch& batch) {
+void StoredPages::move(QueueId from, QueueId to, DefinitionBatch& batch) {
   constexpr size_t kPagesOfTrashesMax = 1024;  // 2 MiB
-  FailedJobPages pages = take(from);
-  for (const auto& [page, text] : pages) batch.erases.push_back(failed_jobs_key(from.value, page));
+  QueuePages pages = take(from);
+  for (const auto& [page, text] : pages) batch.erases.push_back(key_of(from.value, page));
   const std::lock_guard lock(mutex_);
   if (pages.empty() || to == QueueId{} || by_queue_.contains(to.value)) return;
   if (is_trash_id(to)) {
@@ -64,10 +61,10 @@ void StoredFailedJobs::move(QueueId from, QueueId to, DefinitionBatch& batch) {
   by_queue_[to.value] = std::move(pages);
 }
 
-DefinitionBatch StoredFailedJobs::batch_of(QueueId queue, const FailedJobPages& pages) {
-  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = true};
+DefinitionBatch StoredPages::batch_of(QueueId queue, const QueuePages& pages) const {
+  DefinitionBatch batch{.puts = {}, .erases = {}, .is_expendable = are_expendable_};
   for (const auto& [page, text] : pages) {
-    std::string key = failed_jobs_key(queue.value, page);
+    std::string key = key_of(queue.value, page);
     if (text.empty()) {
       batch.erases.push_back(std::move(key));
     } else {
