@@ -8,6 +8,7 @@
 #include "cluster/health/catch_up_watch.h"
 #include "cluster/reach.h"
 #include "cluster/registration.h"
+#include "tarrymq/storage/wipe.h"
 
 namespace tarry::cluster {
 namespace {
@@ -61,7 +62,12 @@ class RunningNode final : public Node {
 
   ClusterStatus status() const override {
     std::lock_guard lock(status_mutex_);
-    return status_;
+    ClusterStatus status = status_;
+    // Whoever has just erased something must not be told that it is wiped.
+    for (ClusterMember& member : status.members) {
+      if (member.wipe != kWipeUnknown && wipe_states_hold_.expired()) member.wipe = kWipePending;
+    }
+    return status;
   }
   bool is_secret(std::string_view text) const override {
     return context_.ports.host.is_secret(text);
@@ -128,6 +134,7 @@ class RunningNode final : public Node {
 
   mutable std::mutex status_mutex_;
   ClusterStatus status_;
+  std::weak_ptr<void> wipe_states_hold_;
 };
 
 void RunningNode::step() {
@@ -443,6 +450,8 @@ void RunningNode::publish_status(const std::string& waiting_for) {
   status.etcd = session_.health();
   status.lease_age_ms = session_.lease_age_ms();
   status.leader_changes = leader_changes_;
+  const auto wipe_states_hold =
+      leader_ && leader_->serves() ? leader_->source().wipe_states_hold() : std::weak_ptr<void>();
   status.members = describe_members(context_, session_.view(), state_ ? &*state_ : nullptr,
                                     own_record(), leader_ ? &*leader_ : nullptr);
   if (leader_ && leader_->serves()) {
@@ -453,6 +462,7 @@ void RunningNode::publish_status(const std::string& waiting_for) {
   }
   std::lock_guard lock(status_mutex_);
   status_ = std::move(status);
+  wipe_states_hold_ = wipe_states_hold;
 }
 
 }  // namespace

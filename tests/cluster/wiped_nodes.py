@@ -33,7 +33,7 @@ def with_a_follower_down(cluster: Cluster) -> None:
     for mixed in queues:
         mixed.erase(leader)
     await_wiped(cluster, [leader, follower], *queues)
-    cluster.wait_for_member(absent, lambda member: member["wipe"] == "pending", "owes a wipe")
+    check(cluster.wait_for_member(absent, bool, "is listed")["wipe"] != "done", "the stopped node counts as wiped")
     cluster.hand_over(follower)
     check(files_with(absent.data, *queues[0].secrets), "the stopped node has lost the messages")
     cluster.start()

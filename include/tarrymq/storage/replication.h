@@ -107,6 +107,8 @@ class ChangeSource {
   virtual LocalDisk local_disk() const = 0;
   /// Returns the state of this node, as in wipe.h.
   virtual std::string_view wipe_state() const { return "unknown"; }
+  /// The result expires with the next erasure, which outdates the states that were returned before.
+  virtual std::weak_ptr<void> wipe_states_hold() const { return {}; }
 };
 
 struct ChangeSourceOptions {

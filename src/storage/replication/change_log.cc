@@ -376,6 +376,12 @@ void ChangeLog::expect_wipe(uint64_t note, bool is_done) {
   const std::lock_guard lock(mutex_);
   wipe_note_ = note;
   is_wiped_ = is_done;
+  wipe_states_ = std::make_shared<bool>();
+}
+
+std::weak_ptr<void> ChangeLog::wipe_states_hold() const {
+  const std::lock_guard lock(mutex_);
+  return wipe_states_;
 }
 
 std::string_view ChangeLog::wipe_state() const { return parts_.context.wiper->status().state; }

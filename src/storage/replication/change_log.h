@@ -86,6 +86,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   int64_t stalled_ms() const override { return gate_.stalled_ms(); }
   LocalDisk local_disk() const override;
   std::string_view wipe_state() const override;
+  std::weak_ptr<void> wipe_states_hold() const override;
 
   Mark mark() const override { return gate_.position(); }
   bool led_after(Mark mark) const override { return gate_.passed() > mark; }
@@ -190,6 +191,7 @@ class ChangeLog final : public ChangeSource, public LeadCheck, public Replicator
   std::map<std::string, Member> members_;
   uint64_t offered_bytes_ = 0;
   uint64_t wipe_note_ = 0;
+  std::shared_ptr<void> wipe_states_ = std::make_shared<bool>();
   bool is_wiped_ = false;  // This node has nothing left that the note is about.
   uint64_t definitions_position_ = PassGate::kFound, urgent_position_ = 0;
 };
