@@ -3,11 +3,12 @@
 Run it with `tools/test conformance/failures/wipe.py`.
 """
 import os
+import subprocess
 from pathlib import Path
 
 import pytest
 from ctl_rig import Rig, contains
-from harness import Broker, until
+from harness import DUMP, Broker, until
 from harness.backlog import commit
 from harness.client import Client, connect, receive
 from harness.trash import await_redrives, stored
@@ -63,6 +64,34 @@ def test_the_cursor_goes_on_between_wiped_records(broker):
     check_gone(broker.data, *mixed.secrets)
     mixed.check_rest(broker)
     assert broker.log_count(DONE) == 1 and "damage" not in broker.log()
+
+
+def test_retries_that_a_start_has_only_counted_are_wiped(broker):
+    mixed = Mixed(broker.start(), count=2400)
+    mixed.fail(broker)
+    broker.stop()
+    mixed.erase(broker.start())
+    await_wipe(broker)
+    check_gone(broker.data, *mixed.secrets)
+    broker.stop()
+    subprocess.run([DUMP, broker.data], check=True, capture_output=True)
+    mixed.check_rest(broker.start(), have_failed=True)
+
+
+@pytest.mark.parametrize("durable", [True, False], ids=["durable queue", "transient queue"])
+def test_transient_messages_that_had_to_be_written_are_wiped(broker, durable):
+    broker.flags = ["--tail-memory-bytes=1048576"]
+    secret, client = marker(), Client(broker.start().amqp)
+    client.declare(1, "q", {"x-max-priority": 3}, durable)
+    for body in [b"held"] + [secret.encode() * 500] * 1000:
+        client.publish(1, "", "q", body, persistent=False, priority=2, flush=True)
+    held = client.get("q", no_ack=False)
+    until(lambda: client.depth(1, "q") == 1000 and files_with(broker.data, secret), "nothing was written")
+    purge(broker, "q")
+    await_wipe(broker)
+    check_gone(broker.data, secret)
+    client.nack(1, held.tag)
+    assert until(lambda: client.get("q"), "the held message is lost").body == b"held"
 
 
 def test_the_earlier_copies_of_a_message_go_too(broker):

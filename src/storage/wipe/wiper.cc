@@ -102,15 +102,14 @@ Wiper::Order Wiper::advance(SteadyTime now) {
 void Wiper::begin(SteadyTime now) {
   constexpr uint32_t kDoublingsMax = 3;
   Replicator* const replicator = parts_.replicator;
-  const int64_t least_ms =
-      kWipePauseMsMin << (has_request_ || !has_follow_up_ ? 0
-                                                          : std::min(follow_ups_, kDoublingsMax));
+  const bool only_follows_up = has_follow_up_ && !has_request_;
+  const int64_t least_ms = kWipePauseMsMin << (only_follows_up ? follow_ups_ : 0);
   const int64_t pause_ms = std::min(std::max(2 * last_run_ms_, least_ms), kWipePauseMsMax);
   if (ended_runs_ > 0 && !hurries_ && now < ended_at_.plus_ms(pause_ms)) return;
   if (!has_request_ && !has_follow_up_ &&
       (note_ == 0 || replicator == nullptr || !replicator->follower_needs_wipe()))
     return;
-  follow_ups_ = has_request_ ? 0 : follow_ups_ + 1;
+  follow_ups_ = has_request_ ? 0 : std::min(follow_ups_ + 1, kDoublingsMax);
   run_ = {};
   run_.note = note_;
   run_.is_new = std::exchange(has_request_, false);
@@ -146,7 +145,7 @@ void Wiper::next_stage(SteadyTime now) {
   } else if (stage_ == Stage::logs) {
     run_.shards_left = shards_.size();
   } else if (stage_ == Stage::backup && parts_.replicator != nullptr) {
-    parts_.replicator->end_wipe(run_.note, run_.waits_for.empty());
+    parts_.replicator->end_wipe(run_.note, run_.waits_for.empty() && !has_request_);
   }
 }
 
@@ -157,11 +156,12 @@ void Wiper::end(SteadyTime now) {
   last_run_ms_ = (now.ns - run_.began.ns) / 1'000'000;
   const bool was_clean = std::exchange(is_clean_, !has_request_ && run_.waits_for.empty());
   const bool is_news = std::exchange(waits_for_, run_.waits_for) != run_.waits_for || run_.is_new;
-  if (waits_for_.empty() && !was_clean) {
+  // After a further erasure, the next run has the last word.
+  if (is_clean_ && !was_clean) {
     log_for("storage")->info(
         "the wipe is done: this node's files hold no erased messages ({} segments, {} ms)",
         run_.segments, last_run_ms_);
-  } else if (is_news) {
+  } else if (is_news && !has_request_) {
     log_for("storage")->info("the wipe has done what it can, and waits for the rest: {}",
                              waits_for_);
   }
