@@ -11,7 +11,7 @@ from ctl_rig import Rig, contains
 from harness import DUMP, Broker, until
 from harness.backlog import commit
 from harness.client import Client, connect, receive
-from harness.trash import await_redrives, stored
+from harness.trash import await_redrives, await_trash, stored
 from harness.wipe import DONE, RETRIES, Mixed, await_wipe, check_gone, files_with, marker
 
 pytestmark = pytest.mark.details
@@ -80,7 +80,7 @@ def test_retries_that_a_start_has_only_counted_are_wiped(broker):
 
 @pytest.mark.parametrize("durable", [True, False], ids=["durable queue", "transient queue"])
 def test_transient_messages_that_had_to_be_written_are_wiped(broker, durable):
-    broker.flags = ["--tail-memory-bytes=1048576"]
+    broker.flags = ["--tail-memory-bytes=4194304"]
     secret, client = marker(), Client(broker.start().amqp)
     client.declare(1, "q", {"x-max-priority": 3}, durable)
     for body in [b"held"] + [secret.encode() * 500] * 1000:
@@ -92,6 +92,41 @@ def test_transient_messages_that_had_to_be_written_are_wiped(broker, durable):
     check_gone(broker.data, secret)
     client.nack(1, held.tag)
     assert until(lambda: client.get("q"), "the held message is lost").body == b"held"
+
+
+def test_erasing_a_customer_leaves_no_byte(broker):
+    mixed = Mixed(broker.start())
+    mixed.fail(broker)
+    broker.stop()
+    Rig(broker.start()).run("erase_messages", "--header", "customer", "--value", mixed.secrets[1])
+    await_wipe(broker)
+    check_gone(broker.data, *mixed.secrets)
+    mixed.check_rest(broker, have_failed=True)
+
+
+def test_dropping_from_the_trash_wipes_both_copies(broker):
+    secret, jobs = marker(), {"x-delayed-retry-min": 1000}
+    put(broker.start(), "q", secret, jobs)
+    put(broker, "q", "1", jobs)
+    client = Client(broker.amqp)
+    first, _ = client.get("q", no_ack=False), client.get("q", no_ack=False)
+    client.publish(1, "amq.retry", str(first.tag), b"", {"x-retry-permanent": True}, flush=True)
+    await_trash(broker, "q", 1)
+    Rig(broker).run("drop_messages", "--queue", "q", "--state", "dropped")
+    await_wipe(broker)
+    check_gone(broker.data, secret)
+
+
+def test_an_erasure_during_a_disk_alarm_answers_and_is_wiped_later(broker):
+    secret = marker()
+    put(broker.start(), "q", secret)
+    broker.stop()
+    broker.flags = [f"--disk-free-min-bytes={1 << 50}"]
+    purge(broker.start(), "q")
+    broker.stop()
+    broker.flags = []
+    await_wipe(broker.start())
+    check_gone(broker.data, secret)
 
 
 def test_the_earlier_copies_of_a_message_go_too(broker):
