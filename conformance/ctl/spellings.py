@@ -62,7 +62,7 @@ def test_an_action_names_the_states_in_which_it_sought_an_id(rig: Rig) -> None:
     rig.run("retry_set", "q", "--dead-letter-queue", "failed")
     rig.run("dead_letter_messages", "--all")
     dead = until(lambda: rig.json("list_messages", "--state", "dead"), "a message is dead")[0]["id"]
-    contains(rig.run("postpone_messages", dead, "--for", "1h", status=NOT_FOUND)[1], "no waiting message has")
+    contains(rig.run("postpone_messages", dead, "--for", "1h", status=REFUSED)[0], "This leaves 1 dead letter")
     contains(rig.run("drop_messages", dead, "--queue", "other", status=NOT_FOUND)[1], "that fits the filter")
 
 

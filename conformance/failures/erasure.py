@@ -159,6 +159,23 @@ def test_a_cause_that_others_share_stays_without_its_example(broker):
         assert (cause["cause"], cause["waiting"]) == ("no mailbox *", 1) and "471100" not in crm.records()
 
 
+def test_a_breaker_and_the_log_forget_the_error(broker):
+    with Crm(broker) as crm:
+        crm.declare("flaky", {"x-delayed-retry-min": 1, "x-delayed-retry-max": 1, "x-breaker-failures": 1})
+        crm.publish("flaky", "other", "c-other")
+        crm.report(crm.take("flaky"), "timeout")
+        crm.publish("flaky")
+
+        def has_failed_a_probe():
+            if method := crm.channel.basic_get("flaky")[0]:
+                crm.report(method.delivery_tag, delay_ms=1)
+            return "Mustermann" in json.dumps(crm.api("GET", "logs"))
+        until(has_failed_a_probe, "the log has the error")
+        assert "Mustermann" in json.dumps(crm.api("GET", "queues/%2F/flaky/flow"))
+        crm.run("erase_messages", *HERS)
+        assert "Mustermann" not in crm.records() + json.dumps(crm.api("GET", "queues/%2F/flaky/flow"))
+
+
 def test_messages_that_keep_changing_their_state_do_not_escape(broker):
     with Crm(broker) as crm:
         for queue, target in ("ping", "pong"), ("pong", "ping"):
