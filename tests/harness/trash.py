@@ -54,7 +54,7 @@ def await_redrives(broker):
 
 
 def bring_back(broker, queue):
-    answer = broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped"}})
+    answer = broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped_only"}})
     await_redrives(broker)
     return answer
 
@@ -73,7 +73,7 @@ class TrashBook:
     def stir(self, broker):
         """Starts the redrives that do not run yet."""
         for queue in self.QUEUES:
-            broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped"}, "rate": 250})
+            broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped_only"}, "rate": 250})
 
     def work(self, wire, stop):
         wire.open(2)

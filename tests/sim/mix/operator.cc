@@ -221,6 +221,7 @@ void Operator::act_on(size_t queue, MessageState state, FailureOrder order) {
   if (!is_in_companion(state)) scene_.ledger.doubt(Doubt::redrives, queue);
   if (state == MessageState::discarded || scene_.plan.is_careless) scene_.ledger.restoring(queue);
   order.filter.states = {state};
+  order.filter.dropped_only = true;
   order.filter.stored_in = name;
   management_->failures->act(login_, "/", order, answer(true, [this](const auto& outcome) {
                                scene_.report.count("messages that an operator acted on",
