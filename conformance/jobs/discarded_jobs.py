@@ -17,6 +17,7 @@ pytestmark = pytest.mark.core
 
 RETRIES = {"x-delayed-retry-min": 3_600_000}
 JOBS: dict[str, object] = {**RETRIES, "x-job-due-by": "header:eta"}
+STATES = ("ready", "waiting", "planned")
 MIB = 1 << 20
 
 
@@ -99,10 +100,10 @@ def test_a_purge_is_undone_by_the_command_that_the_tool_and_the_timeline_show(br
     Rig(broker).run("purge_queue", "q")
     broker.kill()
     Rig(broker.start()).run(*undo_in(errors))
-    assert [stored(broker, "q", state) for state in ("ready", "planned", "discarded")] == [[0, 2, 3], [1], [9, 10]]
+    assert [stored(broker, "q", state) for state in (*STATES, "discarded")] == [[2, 3], [0], [1], [9, 10]]
     wire = connect(broker)
     wire.consume(1, "q")
-    assert [one.headers for one in receive(wire, 3)[1:]] == [{"own": "header"}] * 2
+    assert [one.headers for one in receive(wire, 2)] == [{"own": "header"}] * 2
 
 
 def test_a_deletion_is_undone_with_the_arguments_overrides_and_bindings(broker):
@@ -116,7 +117,7 @@ def test_a_deletion_is_undone_with_the_arguments_overrides_and_bindings(broker):
     broker.kill()
     assert broker.start().api("queues") == [] and stored(broker, "q", "discarded") == [0, 1, 2, 3]
     Rig(broker).run(*undo_in(errors))
-    assert (stored(broker, "q", "ready"), stored(broker, "q", "planned")) == ([0, 2, 3], [1])
+    assert [stored(broker, "q", state) for state in STATES] == [[2, 3], [0], [1]]
     assert figures(broker, "q")["arguments"] == RETRIES
     assert [one["routing_key"] for one in broker.api("queues/%2F/q/bindings")] == ["q", "orders.#"]
 
@@ -152,7 +153,7 @@ def test_a_queue_that_a_client_has_declared_again_gets_its_bindings_and_runs_not
     assert "no longer has due times" in Rig(broker).run(*undo, status=REFUSED)[1]
     Rig(broker).run("flow_set", "q", "--job-due-by", "header:eta")
     Rig(broker).run(*undo)
-    assert (stored(broker, "q", "ready"), stored(broker, "q", "planned")) == ([0, 2, 3], [1])
+    assert [stored(broker, "q", state) for state in STATES] == [[2, 3], [0], [1]]
     assert [one["routing_key"] for one in broker.api("queues/%2F/q/bindings")] == ["q", "orders.#"]
 
 
@@ -196,7 +197,7 @@ def test_a_policy_that_removes_planned_jobs_or_retries_needs_attention(broker):
     assert alarms(broker) == [("dropped", "q")] and stored(broker, "q", "discarded") == [2, 3]
     remedy = next(item["text"] for item in broker.api("attention")["items"] if item["kind"] == "dropped")
     Rig(broker).run(*undo_in(remedy))
-    assert stored(broker, "q", "ready") + stored(broker, "q", "planned") == [0, 1] and alarms(broker) == []
+    assert stored(broker, "q", "waiting") + stored(broker, "q", "planned") == [0, 1] and alarms(broker) == []
 
 
 def test_the_messages_of_a_deleted_exchange_keep_their_time(broker):

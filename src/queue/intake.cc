@@ -44,8 +44,8 @@ void Intake::publish(const PublishRequest& request) {
   // A move does not wait for the ids (job-spec 15).
   if (holds_commands() && (lacked_room_ || !has_been_in_a_queue(request))) [[unlikely]]
     return hold_publish(request);
-  if (request.errand == Errand::import) [[unlikely]]
-    return import(request);
+  if (request.errand == Errand::import || request.errand == Errand::undo) [[unlikely]]
+    return request.errand == Errand::undo ? undo(request) : import(request);
   QueueContext& queue = queue_;
   // The sender has chosen the file of a large body, perhaps just before the settings changed.
   if (!request.persistent && queue.stores_every_message() && !request.body.in_transient_file())

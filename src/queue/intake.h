@@ -58,6 +58,7 @@ class Intake {
 
   // intake_imports.cc
   void import(const PublishRequest& request);
+  void undo(const PublishRequest& request);
   /// Publishes a message whose header has lost its record, and gives it the record's state. If it
   /// has to wait, `as_sent` is published later. Returns true if it has been stored.
   bool publish_with(const PublishRequest& plain, const MessageRecord& record,

@@ -76,6 +76,16 @@ ImportLedger& Intake::ledger() {
   if (ids) ids->end_moved_job(plain, *record, published_ms);
 }
 
+[[gnu::noinline]] void Intake::undo(const PublishRequest& request) {
+  std::string header;
+  const auto record = take_record(request.header, header);
+  if (!record) return answers_.confirm(request, Answers::Verdict::refused);
+  PublishRequest plain = request;
+  plain.header = as_bytes(header);
+  plain.errand = Errand::retry;
+  publish_with(plain, *record, request);
+}
+
 bool Intake::publish_with(const PublishRequest& plain, const MessageRecord& record,
                           const PublishRequest& as_sent) {
   Arrival arrival{record, as_sent};
@@ -87,7 +97,8 @@ bool Intake::publish_with(const PublishRequest& plain, const MessageRecord& reco
 
 void Intake::restore_arrival(Lane& lane, const Position& position, const RecordParts& parts) {
   arrival_->is_stored = true;
-  restore_state(queue_, waiting_, lane, position, parts, arrival_->record, day());
+  restore_state(queue_, waiting_, lane, position, parts, arrival_->record,
+                arrival_->as_sent.errand == Errand::undo ? TimeOfDay() : day());
 }
 
 /// The window keeps an ended record, and a start finds the id in it.

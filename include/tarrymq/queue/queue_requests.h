@@ -30,6 +30,7 @@ enum class Errand : uint8_t {
   retry,      // It goes back to where it has failed, unless it has been superseded (job-spec 28).
   import,     // Its header has a MessageRecord. One that is not needed is confirmed as missed.
   hand_over,  // It goes into an outbox, which takes nothing else.
+  undo,       // A retry out of the trash. Its header has a MessageRecord in broker time.
 };
 
 /// One message for one queue. The spans and `origin` only have to be valid during the call.

@@ -378,6 +378,7 @@ class MessageLog {
   friend class BacklogLog;
   friend class FailureLog;
   friend class JobLog;
+  friend class LastParks;
   friend class StreamLog;
   MessageLog();
   std::unique_ptr<LogState> state_;

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "queue/dead_letters/removed_letter.h"
 #include "queue/failures/attempt_history.h"
 #include "queue/shard/queue_shard_impl.h"
 #include "tarrymq/runtime/invariant.h"
@@ -326,6 +327,9 @@ bool DeadLetterStage::start_move() {
   }
   if (lane.open_arrivals.contains(position_key(position)) && queue_.waits_for_sources())
     return false;
+  if (keeps_state(queue_, dying.reason) && drops_.is_trash_open(TrashKind::discarded) &&
+      !to_trash_.read_park(lane, position))
+    return false;
   thread_local std::string attempts;
   if (read_attempts(lane, position, attempts) == Fetch::pending) return false;
   Fetched fetched;
@@ -381,6 +385,8 @@ void DeadLetterStage::send_record(Lane& lane, Move move, const Fetched& fetched,
     const std::string error = fetched.has_error ? lane.log->park_error(position) : std::string();
     out = make_dead_letter(queue_, record, move.letter.reason, move.letter.delivery_count, error,
                            attempts, move.letter.trash(), move.letter.removed_ms);
+    if (keeps_state(queue_, move.letter.reason))
+      add_state(*out, lane, fetched, attempts, to_trash_.parks().get(*lane.log, position));
     out->letter.one_target_only =
         !stores_reasons_ && queue_.identity.durable && record.persistent && holders.empty();
   } else {  // A policy has removed the exchange, or a restart came before the move to the trash.

@@ -58,6 +58,7 @@ OutgoingLetter make_dead_letter(const QueueContext& queue, const RecordView& rec
           : make_letter_with_death(queue, record, reason, delivery_count, last_error, attempts,
                                    trash.has_value());
   if (trash) {
+    if (!is_removal(reason)) erase_false_mark(out.header);
     out.letter.target = trash_id(queue.id, *trash);
     out.letter.priority = trash == TrashKind::duplicate ? kDuplicatesLane : 0;
     out.letter.shown_route = record.route;

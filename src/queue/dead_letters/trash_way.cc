@@ -6,6 +6,7 @@ namespace tarry {
 
 void TrashWay::leave() {
   count_ -= count_ > 0 ? 1 : 0;
+  if (count_ == 0) parks_.forget();
   ++left_;
   progress_ms_ = queue_.now_ms();
 }
@@ -48,6 +49,20 @@ bool TrashWay::may_leave() {
                                      }));
   }
   return !stores_deletion_;
+}
+
+bool TrashWay::read_park(Lane& lane, const Position& position) {
+  if (parks_.knows(*lane.log, position)) {
+    parks_ticket_.reset();
+    return true;
+  }
+  if (!parks_ticket_) parks_ticket_ = queue_.store.ticket();
+  if (queue_.store.passed(*parks_ticket_))
+    parks_.read(*lane.log, position);
+  else
+    queue_.schedule_after_barrier();
+  queue_.watch_disk();  // A full disk closes the trash, which ends this wait.
+  return false;
 }
 
 LoggedLetter TrashWay::take_first() {
@@ -93,6 +108,7 @@ void TrashWay::tell_waiters() {
 
 void TrashWay::close() {
   backlog_.reset();
+  parks_.forget();
   count_ = 0;
   end_turn();
 }

@@ -8,6 +8,7 @@
 #include "queue/core/fifo.h"
 #include "queue/dead_letters/letter_set.h"
 #include "queue/ready/lanes.h"
+#include "tarrymq/storage/last_parks.h"
 
 namespace tarry {
 
@@ -39,6 +40,11 @@ class TrashWay {
   /// for the note if need be, and a turn follows when it is durable.
   bool may_leave();
 
+  /// Returns true once parks() knows what a purged or deleted message was waiting for. Otherwise a
+  /// turn follows.
+  bool read_park(Lane& lane, const Position& position);
+  const LastParks& parks() const { return parks_; }
+
   /// See QueueHandle::await_trash().
   void await(std::function<void(bool)> done);
   void end_turn() {
@@ -56,6 +62,8 @@ class TrashWay {
   QueueContext& queue_;
   Lanes& lanes_;
   std::unique_ptr<LetterSet> backlog_;
+  LastParks parks_;
+  std::optional<uint64_t> parks_ticket_;  // covers the events that read_park() needs
   uint64_t count_ = 0, left_ = 0;
   BegunDeletion deletion_;  // The broker has not been told of these messages in the backlog.
   bool stores_deletion_ = false;

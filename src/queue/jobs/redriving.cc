@@ -449,6 +449,8 @@ void Redriving::send(const Candidate& candidate, Flight flight) {
     letter.counter =
         static_cast<uint32_t>(std::clamp<int64_t>(death.delivery_count.value_or(0), 0, UINT32_MAX));
   }
+  if (queue_.is_trash() && !removal_reason(facts_.properties.headers).empty())
+    bring_state_back(out, returns_to_owner, queue_.now_ms());
   letter.origin = {queue_.id, flight.lane, position.segment, position.ordinal, true};
   letter.origin.birthmark = birthmark_of(record, queue_.id, flight.lane, position);
   flying_bytes_ += flight.taken.body_bytes;

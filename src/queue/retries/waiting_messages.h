@@ -6,13 +6,13 @@
 #include <set>
 #include <utility>
 
+#include "queue/core/clock_watch.h"
 #include "queue/core/due_entries.h"
 #include "queue/core/lazy_timer.h"
 #include "queue/dead_letters/dead_letter_stage.h"
 #include "queue/jobs/running_jobs.h"
 #include "queue/ready/expiry.h"
 #include "queue/ready/length_limits.h"
-#include "queue/retries/clock_watch.h"
 #include "queue/retries/due_time.h"
 #include "tarrymq/amqp/properties.h"
 #include "tarrymq/retry/companion.h"

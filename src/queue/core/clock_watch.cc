@@ -1,4 +1,4 @@
-#include "queue/retries/clock_watch.h"
+#include "queue/core/clock_watch.h"
 
 #include "tarrymq/runtime/time_of_day.h"
 
