@@ -43,7 +43,7 @@ protect ^none --no-dead-letter-queue
 flow_set chosen --group-by queue; flow chosen; list_groups chosen; group chosen *; group_set chosen * --paused
 group_clear chosen *; purge_group chosen *; breaker_close chosen; pause_queue chosen; resume_queue chosen
 flow_clear chosen; retry_messages --all; drop_messages --all; pause_shovel s; resume_shovel s; restart_shovel s
-erase_messages --text absent
+erase_messages --text absent; import_messages /dev/null
 delete_shovel s; add_shovel t --src-queue a --dest-queue b; restart_federation_link empty
 delete_federation_upstream u; add_federation_upstream v NOWHERE; resume_links
 schedule s; schedule_set s @yearly --queue chosen; schedule_pause s; schedule_resume s; schedule_run s

@@ -4,13 +4,15 @@ Run it with `tools/test conformance/manual/operator_guides.py`.
 """
 import json
 import os
+import shutil
+import time
 from collections.abc import Iterator
 from contextlib import closing
 
 import pika
 import pytest
 from examples import example
-from harness import need, until
+from harness import Broker, need, until
 from link_peers import Web
 from operator_site import Example, Site, running_site
 
@@ -70,6 +72,46 @@ def test_a_broker_on_a_copy_runs_no_cron_job_and_no_link(site: Site) -> None:
         assert bodies(site, "orders") == ["ready"]
         assert not site.json("/api/schedules")[0]["next_at"]
         assert site.json("/api/shovels")[0]["state"] != "running"
+
+
+def messages(broker: Broker) -> list[tuple[object, ...]]:
+    return sorted((one["payload"], one["state"], one["stored_in"], one.get("due_at"))
+                  for one in broker.api("messages?state=any")["items"])
+
+
+def test_one_queue_is_restored_from_a_backup(site: Site) -> None:
+    before = messages(site.broker)
+    site.run(example("backup"))
+    site.shell("tarrymqctl purge_queue orders --erase; tarrymqctl purge_queue failed-messages --erase")
+    assert len(before) == 3 and not messages(site.broker)
+    copy, = (site.folder / "data-backups").iterdir()
+    with Broker() as second:
+        second.stop()
+        shutil.rmtree(second.data)
+        shutil.copytree(copy, second.data)
+        site.ports["15673"] = second.start().http
+        site.shell(example("restore-queue") * 2)
+    assert messages(site.broker) == before
+
+
+def test_a_vhost_moves_to_another_broker(site: Site) -> None:
+    with Broker() as old:
+        old.api("vhosts/shop", {}, "PUT")
+        old.api("users/admin", {"password": "secret", "tags": "administrator"}, "PUT")
+        old.api("permissions/shop/admin", {"configure": ".*", "write": ".*", "read": ".*"}, "PUT")
+        old.api("queues/shop/jobs", {"durable": True, "arguments": {"x-job-due-by": "header:eta"}}, "PUT")
+        old.api("exchanges/shop/amq.default/publish", {
+            "routing_key": "jobs", "payload": "reminder", "payload_encoding": "string",
+            "properties": {"headers": {"eta": int(time.time() + 3600) * 1000}}})
+        expected = sorted(messages(site.broker) + messages(old))
+
+        def run(name: str) -> str:
+            return site.shell(example(name).replace("old:5672", f"127.0.0.1:{old.amqp}").replace(
+                "old:15672", f"127.0.0.1:{old.http}").rstrip() + " --settle 600ms")
+
+        assert "jobs" in run("move-vhost-dry-run") and len(messages(old)) == 1
+        assert "0 unaccounted" in run("move-vhost")
+        assert messages(site.broker) == expected and not messages(old)
 
 
 def test_the_nightly_backup_deletes_only_old_nightly_backups(site: Site) -> None:

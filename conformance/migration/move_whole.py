@@ -7,7 +7,7 @@ import os
 import time
 
 import pytest
-from ctl_rig import USAGE, contains
+from ctl_rig import REFUSED, USAGE, contains
 from harness import cases, until
 from harness.client import Client
 from harness.wire import Confirm, Delivery
@@ -141,7 +141,7 @@ def j36_a_dead_letter_that_is_out_of_date_stays_so(s: Site) -> None:
     old.close()
     s.ends()
     cancel(publisher(s.broker), "late")
-    s.run("retry_messages", "--state", "dead", "--wait")
+    s.run("retry_messages", "--state", "dead", "--wait", status=REFUSED)
     assert [body for body, one in stored(s.broker).items() if one["state"] == "ready"] == ["current"]
 
 

@@ -90,6 +90,19 @@ def test_strict_priorities_and_retry_policies_wait_until_the_upgrade_is_finished
     run_apart(case)
 
 
+def test_imports_and_moves_wait_until_the_upgrade_is_finished() -> None:
+    def case(cluster: Cluster) -> None:
+        _, (leader, _) = start_in_format(cluster, 17)
+        leader.api("queues/%2F/q", {"durable": True}, "PUT")
+        requests = [("POST", "/api/messages/%2F/import", {"stored_in": "q", "state": "ready", "payload": "imported"}),
+                    ("PUT", "/api/moves/%2F/q", {"direction": "in"})]
+        assert all("finish-upgrade" in leader.request(*request).text for request in requests)
+        cluster.ctl_ok(leader, "cluster", "finish-upgrade")
+        assert [leader.request(*request).status for request in requests] == [200, 204]
+
+    run_apart(case)
+
+
 def test_a_cluster_goes_back_after_finish_upgrade_with_all_confirmed_messages() -> None:
     def case(cluster: Cluster) -> None:
         ledger, (leader, follower) = start_in_format(cluster, OLDER_FORMAT)

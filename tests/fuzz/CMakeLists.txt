@@ -64,4 +64,5 @@ tarry_fuzz(replication COPIES 1500 MODULES storage LINK tarry_faults GTest::gtes
 tarry_fuzz(session COPIES 20000 MODULES session LINK GTest::gtest)
 target_sources(fuzz_session PRIVATE ${PROJECT_SOURCE_DIR}/tests/unit/session/fake_queues.cc)
 tarry_fuzz(http COPIES 500 MODULES http broker LINK GTest::gtest)
+tarry_fuzz(record COPIES 20000 MODULES http broker)
 tarry_fuzz(definitions COPIES 1500 MODULES broker LINK GTest::gtest)

@@ -9,7 +9,7 @@ from fixture_definitions import (
     BINDINGS, EVERY_PROPERTY, EVERY_TYPE, EXCHANGES, GLOBAL_PARAMETERS, L, LINKS, OPERATOR_POLICIES, PERMISSIONS,
     POLICIES, QUEUES, RETRY_RULES, S, TOPIC_PERMISSIONS, USERS, USER_LIMITS, VHOSTS, VHOST_LIMITS, YEAR, definitions)
 from fixture_ledger import Ledger, now_ms
-from harness import Broker, holds_within, quote
+from harness import Broker, holds_within, quote, until
 from typed_tables import Typed
 
 
@@ -433,6 +433,28 @@ def rank(shop: Ledger) -> Object:
             "/api/queues/shop/guarded/settings": {"settings": {"breaker_failures": {"value": 5, "source": "policy"}}}}
 
 
+def move(shop: Ledger) -> Object:
+    """Stores imported messages, and queues that are moving in and out. Returns what the API shows."""
+    broker, due_ms = shop.broker, now_ms() + 2_000_000_000
+    arguments = {"x-job-id-by": "message-id", "x-delayed-retry-min": 1000}
+    waiting = {"id": "1-0-1-0", "state": "waiting", "payload": "imported", "attempt": 3, "last_error": "timeout",
+               "published_at": 1700000000000, "properties": {"message_id": "job"}}
+    for name, direction in ("arriving", "in"), ("leaving", "out"):
+        broker.api(f"queues/shop/{name}", {"durable": True, "arguments": arguments}, "PUT")
+        line = {**waiting, "stored_in": name, "due_at": due_ms}
+        assert broker.api("messages/shop/import", line)["imported"] == 1
+        broker.api(f"moves/shop/{name}", {"direction": direction}, "PUT")
+    broker.api("exchanges/shop/amq.retry/publish", {
+        "routing_key": "arriving", "payload": "", "payload_encoding": "string",
+        "properties": {"headers": {"x-retry-cancel": "other"}}})
+    until(lambda: broker.api("queues/shop/leaving")["messages"] == 0, "the outbox has the message")
+    del waiting["id"]
+    return {"/api/messages/shop?queue=arriving": {"items": [waiting]},
+            "/api/queues/shop/leaving": {"paused": True},
+            "/api/messages/shop?queue=amq.move-leaving&state=ready": {"items": [{"payload": "imported", "properties": {
+                "headers": {"x-tarry-record": {"kind": 1, "count": 3, "moved": 1}}}}]}}
+
+
 def die(shop: Ledger) -> int:
     """Creates dead letters for every reason, held dead letters and a finished redrive, whose id it returns."""
 
@@ -553,6 +575,7 @@ def make_clean(bin_dir: str, data: str) -> Object:
         answers.update(discard(shop))
         answers.update(spare(shop))
         answers.update(rank(shop))
+        answers.update(move(shop))
         assert broker.stop(STOP_S) == 0
     answers.update(
         {

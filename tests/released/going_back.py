@@ -72,3 +72,15 @@ def test_format_17_is_an_obstacle_only_where_it_is_used(broker: Broker) -> None:
     assert going_back(broker.data, "0.23").returncode == 0
     publish(5)
     assert [going_back(broker.data, version).returncode for version in ("0.23", "0.24")] == [1, 0]
+
+
+def test_a_move_is_an_obstacle_until_it_has_ended(broker: Broker) -> None:
+    broker.start().api("queues/%2F/q", {"durable": True}, "PUT")
+    broker.api("messages/%2F/import", {"id": "1-0-1-0", "stored_in": "q", "state": "ready", "payload": "imported"})
+    assert going_back(broker.data, "0.26").returncode == 0
+    broker.api("moves/%2F/q", {"direction": "in"}, "PUT")
+    refused = going_back(broker.data, "0.26")
+    assert refused.returncode == 1 and refused.stdout.startswith("queue 'q' in vhost '/': ")
+    assert going_back(broker.data, "0.27").returncode == 0
+    broker.api("moves/%2F/q", method="DELETE")
+    assert going_back(broker.data, "0.26").returncode == 0

@@ -2,6 +2,7 @@
 
 #include <fmt/core.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <string>
 #include <string_view>
@@ -44,17 +45,20 @@ inline std::string printable(std::string_view text, size_t bytes_max = SIZE_MAX)
 /// the controls of ASCII.
 inline std::string printable_json(std::string_view json) {
   std::string out;
-  while (!json.empty()) {
+  while (true) {
+    const auto plain = std::ranges::find_if(json, [](unsigned char c) { return c >= 0x7f; });
+    out.append(json.begin(), plain);
+    json = {plain, json.end()};
+    if (json.empty()) return out;
     const auto [code, size_bytes] = first_character(json);
     if (size_bytes == 0)
       out += "\\ufffd";
-    else if (code < 0x20 || !controls_display(code))
+    else if (!controls_display(code))
       out += json.substr(0, size_bytes);
     else
       out += fmt::format("\\u{:04x}", code);
     json.remove_prefix(size_bytes == 0 ? 1 : size_bytes);
   }
-  return out;
 }
 
 }  // namespace tarry

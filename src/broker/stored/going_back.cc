@@ -53,6 +53,24 @@ std::string newer_policies(const DataSurvey& data) {
   return lines;
 }
 
+/// Returns a line for each queue that takes part in a move, and for each outbox.
+std::string moving_queues(const DataSurvey& data) {
+  std::string lines;
+  for (const auto& [key, value] : data.definitions) {
+    const auto read = definition::decode(key, value);
+    if (!read || read->key.kind != definition::Kind::queue) continue;
+    const auto& parts = read->key.parts;
+    const auto queue = definition::object_from<definition::StoredQueue>(parts, read->table);
+    if (queue.move.moving == Moving::no && !queue.declare.name.starts_with(kOutboxPrefix)) continue;
+    add_listed(lines,
+               printable(queue_named(queue.declare.name, parts[0])) +
+                   ": it belongs to a move to or from another broker. Let move_from finish, and "
+                   "check again.",
+               "\n");
+  }
+  return lines;
+}
+
 /// Returns a line for each queue whose backlog only format 16 protects.
 std::string protected_backlogs(const DataSurvey& data) {
   std::set<uint64_t> ids = data.with_transient_backlog;
@@ -97,9 +115,13 @@ Result<std::string, std::string> obstacle_to_going_back(std::string_view version
   const uint32_t format = std::max(cluster_format, has_priority_lanes(data) ? 17U : 15U);
   const uint32_t known = format_of_version(*minor);
   if (format <= known) {
-    std::string lines = known < 17 ? newer_policies(data) : "";
-    if (const std::string more = known < 16 ? protected_backlogs(data) : ""; !more.empty())
-      add_listed(lines, more, "\n");
+    std::string lines;
+    for (const auto& [needed, find] : {std::pair{18U, &moving_queues},
+                                       {17U, &newer_policies},
+                                       {16U, &protected_backlogs}}) {
+      if (const std::string more = known < needed ? find(data) : ""; !more.empty())
+        add_listed(lines, more, "\n");
+    }
     return {kAsValue, lines};
   }
   return {kAsValue, fmt::format("Version 0.{} cannot use this data, which has the format {}. To go "

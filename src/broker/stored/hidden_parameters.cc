@@ -5,6 +5,15 @@
 #include "broker/moves/wipe.h"
 
 namespace tarry {
+namespace {
+
+/// Keeps the ledgers of this queue and of the trash that has its id.
+void keep_imports(Core& core, QueueId id) {
+  for (const QueueId one : {id, trash_id(id), trash_id(id, TrashKind::discarded)})
+    core.imports.note_queue(one);
+}
+
+}  // namespace
 
 bool restore_hidden_parameter(Core& core, const std::string& key, const definition::Parsed& parsed,
                               const FieldTable& table) {
@@ -30,9 +39,9 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
          core.imports.restore(component, name, value());
 }
 
-void keep_imports(Core& core, QueueId id) {
-  for (const QueueId one : {id, trash_id(id), trash_id(id, TrashKind::discarded)})
-    core.imports.note_queue(one);
+void keep_hidden_parameters_of_trash(Core& core, QueueId id) {
+  core.failed_jobs.note_queue(trash_id(id));
+  keep_imports(core, id);
 }
 
 void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,

@@ -14,8 +14,7 @@ bool restore_hidden_parameter(Core& core, const std::string& key, const definiti
 /// Keeps those of a queue that comes back.
 void keep_hidden_parameters(Core& core, QueueId id, const QueueIdentity& identity,
                             const QueueEntry& entry);
-/// Keeps the ledgers of this queue and of the trash that has its id.
-void keep_imports(Core& core, QueueId id);
+void keep_hidden_parameters_of_trash(Core& core, QueueId id);
 void erase_unused_hidden_parameters(Core& core, DefinitionBatch& batch);
 
 }  // namespace tarry

@@ -102,10 +102,7 @@ class Recovery {
     places_.erase_unused(*core_.redrives, cleanup_);
     for (const Returning& r : returning_)
       keep_hidden_parameters(core_, r.id, *r.identity, *r.entry);
-    for (const auto& trash : trashes_.all()) {
-      core_.failed_jobs.note_queue(trash_id(trash.id));
-      keep_imports(core_, trash.id);
-    }
+    for (const auto& trash : trashes_.all()) keep_hidden_parameters_of_trash(core_, trash.id);
     erase_unused_hidden_parameters(core_, cleanup_);
     const bool went_back = is_copy(core_.store) || core_.options.after_recovery;
     if (went_back) places_.leave_out_lost_offsets(core_.clock.system_now(), cleanup_);
