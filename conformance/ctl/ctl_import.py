@@ -221,3 +221,11 @@ def test_j31_an_import_that_kills_interrupt_doubles_nothing(broker, folder):
         rig.run("import_messages", file)
         found = exported(rig)
         assert sorted(int(one["payload"]) for one in found) == list(range(count))
+
+
+def test_a_wrong_encoding_a_cut_line_and_a_mistyped_queue_are_named(broker, tmp_path):
+    rig, line = declare(broker.start()), '{"stored_in": "plain", "state": "ready", "payload": "grün"}'
+    (tmp_path / "file").write_bytes(line.encode("cp1252") + b"\n" + line[:30].encode())
+    contains(rig.run("import_messages", str(tmp_path / "file"), status=REFUSED)[1],
+             "line 1: it is not in UTF-8", "line 2: it is no JSON object; it may be cut off")
+    contains(rig.run("export_messages", "--queue", "typo", "--state", "any")[1], "there is no queue 'typo'")

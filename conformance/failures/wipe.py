@@ -221,6 +221,7 @@ def test_a_message_that_a_worker_holds_is_wiped_when_it_is_settled(broker):
     mixed.erase(broker)
     contains(await_wipe(broker, "waiting"), "mixed", "consumer")
     contains(Rig(broker).run("status")[0], "waiting: ")
+    contains(Rig(broker).run("backup", broker.dir + "/copy")[1], "may have bytes of erased messages", "mixed")
     worker.ack(1, held.tag)
     await_wipe(broker)
     check_gone(broker.data, *mixed.secrets)

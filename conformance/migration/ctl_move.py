@@ -11,7 +11,7 @@ import pytest
 from ctl_rig import FORBIDDEN, NOT_FOUND, REFUSED, UNREACHABLE, USAGE, contains
 from examples import shell
 from harness import CTL, Broker, cases, check, free_port, quote, until
-from harness.trash import drop
+from harness.trash import drop, stored
 from move_site import ALL, HOUR_MS, PASSWORD, Site, disguised, policy, publish, run_case
 
 pytestmark = pytest.mark.clients
@@ -86,10 +86,8 @@ def it_waits_for_messages_that_no_length_shows(s: Site) -> None:
     s.old.api("exchanges/%2F/later", {"type": "x-delayed-message", "arguments": {"x-delayed-type": "fanout"}}, "PUT")
     publish(s.old, "", "later", headers={"x-delay": HOUR_MS})
     s.start()
-    s.waits_for("work", "retries fall due", messages=1)
     s.waits_for("later", "delayed exchange", messages=1)
-    s.old.api("queues/%2F/work/delayed/redeliver", {"all": True})
-    until(lambda: s.length("work") == 1, "the retry arrives")
+    until(lambda: s.api("GET", "queues/%2F/work")["messages_delayed"] == 1, "the retry arrives before it is due")
     s.waits_for("wait", "wait queue", messages=1)
     s.old.api("queues/%2F/wait/contents", method="DELETE")
     s.shows(lambda state: [row["queue"] for row in state["queues"]] == ["later"] and not state["settling"], "later")
@@ -442,10 +440,11 @@ def it_is_not_done_while_something_unnamed_is_left(s: Site) -> None:
     check((s.length("work"), s.length("wait")) == (1, 0) and s.api("GET", "parameters") == [], "the result")
 
 
-def it_is_not_done_while_failed_jobs_are_in_the_old_trash(s: Site) -> None:
+def failed_jobs_in_the_old_trash_are_copied_once(s: Site) -> None:
     drop(s.old, "failing", range(3))
-    contains(s.move(status=REFUSED)[1], "its trash has 3 dropped messages (--leave 'queue:failing')")
-    s.move("--leave", "queue:failing")
+    for _ in range(2):
+        s.move()
+        check(stored(s.broker, "failing", "dropped") == [0, 1, 2], "the new trash has each job once")
 
 
 def its_own_look_at_a_message_is_no_reader(s: Site) -> None:
@@ -504,7 +503,7 @@ def mistakes_change_nothing(s: Site) -> None:
     it_reads_a_policys_pattern_as_the_broker_does, no_kind_of_policy_takes_messages_that_are_here,
     what_the_export_leaves_out_comes_from_the_lists, it_reads_each_list_to_its_end,
     it_stops_at_once_for_a_way_that_is_missing_here, it_is_not_done_while_something_unnamed_is_left,
-    it_is_not_done_while_failed_jobs_are_in_the_old_trash,
+    failed_jobs_in_the_old_trash_are_copied_once,
     its_own_look_at_a_message_is_no_reader,
 ])
 def test(case, broker):

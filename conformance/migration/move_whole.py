@@ -131,6 +131,22 @@ def j35_a_window_and_its_ids_move(s: Site) -> None:
     assert states == {"first": "planned", "repeated": "discarded", "other": "ready"}
 
 
+def j35_jobs_that_move_back_are_no_duplicates_of_themselves(s: Site) -> None:
+    old = declare(s, job_keep="first", job_window=HOUR_MS)
+    send(old, "done", {"id": "done"})
+    assert old.get("jobs").body == b"done"
+    fail(old, "waiting")
+    plan(old, "planned", "planned")
+    send(old, "ready", {"id": "ready"})
+    old.close()
+    before = stored(s.old)
+    s.move()
+    s.there.run("move_from", s.broker.url, "--management", f"http://127.0.0.1:{s.broker.http}", "--settle", "600ms")
+    assert stored(s.old) == before and len(before) == 3 and not stored(s.broker)
+    send(publisher(s.old), "repeated", {"id": "done"})
+    assert stored(s.old)["repeated"]["state"] == "discarded"
+
+
 def j36_a_dead_letter_that_is_out_of_date_stays_so(s: Site) -> None:
     old = declare(s)
     for name in "early", "during", "late", "current":
@@ -149,10 +165,13 @@ def j32_a_paused_queue_stays_and_an_outbox_takes_nothing_from_clients(s: Site) -
     old = declare(s)
     send(old, "job", {})
     s.there.run("pause_queue", "jobs")
+    old.close()
     start(s)
+    s.shows(lambda state: not state["clients"] and "paused" in state["queues"][0]["note"], "the pause is named")
     worker = Client(s.broker.amqp)
     worker.consume(1, "jobs")
     s.waits_for("jobs", "paused")
+    old = publisher(s.old)
     assert not stored(s.broker)
     s.there.run("resume_queue", "jobs")
     assert worker.next(Delivery).body == b"job"
@@ -190,7 +209,7 @@ def j33_jobs_stay_while_their_outbox_is_missing(s: Site) -> None:
 
 @cases([j32_jobs_move_in_every_state_without_waiting_until_they_are_due,
        j34_a_cancel_or_a_replacement_holds_on_either_broker, j35_a_window_and_its_ids_move,
-       j36_a_dead_letter_that_is_out_of_date_stays_so,
+       j35_jobs_that_move_back_are_no_duplicates_of_themselves, j36_a_dead_letter_that_is_out_of_date_stays_so,
        j32_a_paused_queue_stays_and_an_outbox_takes_nothing_from_clients,
        j33_the_old_broker_delivers_again_when_the_links_are_removed, j33_jobs_stay_while_their_outbox_is_missing])
 def test(case, broker) -> None:

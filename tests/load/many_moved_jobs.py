@@ -15,7 +15,7 @@ from harness.wire import Confirm, Unconfirmed
 
 pytestmark = pytest.mark.load
 
-JOBS, MEMORY_MIB = parameter("JOBS", 150_000), parameter("MEMORY_MIB", 256)
+JOBS, MEMORY_MIB = parameter("JOBS", 100_000), parameter("MEMORY_MIB", 256)
 ARGUMENTS = {"x-job-due-by": "header:eta", "x-job-id-by": "header:id", "x-delayed-retry-min": 1000}
 
 

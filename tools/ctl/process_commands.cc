@@ -33,6 +33,14 @@ void warn_of_transient_messages(Session& session) {
                "; publish with delivery_mode 2, or protect the queue");
 }
 
+void warn_of_unwiped_messages(Session& session) {
+  const Json overview = session.client().try_get("/api/overview");
+  if (text_at(overview, "wipe") != "waiting") return;
+  session.warn("the backup may have bytes of erased messages, because " +
+               cell(at_path(overview, "wipe_reason")) +
+               "; make another when tarrymqctl status has no line Wipe");
+}
+
 void backup(Session& session, const ProcessOptions& o) {
   Json now = session.client().send("POST", "/api/backup", Json{{"directory", o.directory}});
   if (!o.no_wait) {
@@ -56,7 +64,10 @@ void backup(Session& session, const ProcessOptions& o) {
     throw Failure{kExitRefused, "the backup failed: " + now.value("reason", "")};
   print_object(now, session.format());
   // The backup stands even if the broker has gone meanwhile.
-  (void)try_look([&] { warn_of_transient_messages(session); });
+  (void)try_look([&] {
+    warn_of_transient_messages(session);
+    warn_of_unwiped_messages(session);
+  });
 }
 
 void drain(Session& session, const ProcessOptions& o) {

@@ -116,9 +116,8 @@ Result<std::string, std::string> obstacle_to_going_back(std::string_view version
   const uint32_t known = format_of_version(*minor);
   if (format <= known) {
     std::string lines;
-    for (const auto& [needed, find] : {std::pair{18U, &moving_queues},
-                                       {17U, &newer_policies},
-                                       {16U, &protected_backlogs}}) {
+    for (const auto& [needed, find] :
+         {std::pair{18U, &moving_queues}, {17U, &newer_policies}, {16U, &protected_backlogs}}) {
       if (const std::string more = known < needed ? find(data) : ""; !more.empty())
         add_listed(lines, more, "\n");
     }

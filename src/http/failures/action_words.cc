@@ -58,7 +58,8 @@ std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
     text += " go back to the queue in which they died, ";
     text += order.reset_budget.value_or(true) ? "with a fresh budget." : "and keep their count.";
   }
-  if (matched.discarded > 0) text += " Discarded messages go back to the end of their queue.";
+  if (matched.discarded > 0)
+    text += " Discarded messages go back to their wait, or to the end of their queue.";
   if (!order.rate) return text;
   const double seconds = static_cast<double>(matched.sum()) / *order.rate;
   const auto whole = static_cast<uint64_t>(std::clamp(seconds + 0.5, 1.0, 1e15));
@@ -132,8 +133,7 @@ const char* why_left(WaitingAct act, Stays why) {
     case Stays::needless:
       return act == WaitingAct::redeliver ? ", for which no retry is needed." : " dead.";
     case Stays::wrong_state:
-      return ", because this action takes only waiting and planned messages. The state waiting "
-             "selects none of the others.";
+      return ", because this action takes only waiting and planned ones (--state waiting).";
     case Stays::with_consumer:
       return act == WaitingAct::drop
                  ? " that a worker holds. Repeat this later, or use erase_messages."

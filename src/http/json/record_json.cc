@@ -7,6 +7,7 @@
 #include "http/json/message_json.h"
 #include "tarrymq/amqp/table_view.h"
 #include "tarrymq/runtime/text.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
 namespace {
@@ -163,6 +164,10 @@ Result<ImportedMessage, std::string> read_exported(std::string_view line, uint64
   Request request;
   request.body = line;
   const auto object = body_object(request);
+  if (!object && (!is_utf8(line) || line.contains('\0')))
+    return {kAsError, "it is not in UTF-8; save the file in that encoding"};
+  if (!object && line.starts_with('{'))
+    return {kAsError, "it is no JSON object; it may be cut off, or lack a quote or a comma"};
   if (!object) return {kAsError, "it is no JSON object; only the format jsonl can be imported"};
   JsonReader in(*object), exact(in.object("record"));
   ImportedMessage message;

@@ -57,9 +57,12 @@ bool JobIds::admits_moved_job(const PublishRequest& job, const MessageRecord& re
   // The other broker has compared the job with all that it knew, except for what had moved.
   const auto is_first = [&](const IdIndex::Entry& entry) {
     const bool is_live = known_.is_live(entry);
-    const bool counts = entry.is_imported ? is_live && record.is_publish
-                                          : (is_live || known_.is_in_window(entry)) &&
-                                                !gives_way(entry, published_ms);
+    // One that ended before this move may have left in an earlier one, and be this very job.
+    const bool is_remembered =
+        known_.is_in_window(entry) && entry.arrived_ms >= queue_.settings().moving_since_ms;
+    const bool counts = entry.is_imported
+                            ? is_live && record.is_publish
+                            : (is_live || is_remembered) && !gives_way(entry, published_ms);
     return counts ? IdIndex::Verdict::stop : IdIndex::Verdict::keep;
   };
   bool is_duplicate = false;

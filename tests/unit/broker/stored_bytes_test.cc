@@ -101,6 +101,8 @@ class StoredBytes : public BrokerTest {
     trash.queue.id = QueueId{77};
     trash.bindings.push_back({"x", "q", "key", true, {}});
     add("trash", trash_key("v", "q"), value_of(trash));
+    trash.exceptions["g"] = {.paused = true};
+    add("trash-exceptions", trash_key("v", "q"), value_of(trash));
     add("tombstone", tombstone_key(QueueId{77}), tombstone_value());
     add("group_exception-none", exception_key("v", "q", "g"), value_of(GroupException{}));
     add("group_exception-all", exception_key("v", "q", "g"),
@@ -146,6 +148,10 @@ class StoredBytes : public BrokerTest {
     entry.flow_override = SharedValue(some_flow_values());
     entry.changed_flow().pause = Pause{"note", 21, 22};
     add("queue-all", queue_key("v", "q"), queue_value(entry));
+    entry.changed_flow().move = {Moving::in, 23};
+    add("queue-moving_in", queue_key("v", "q"), queue_value(entry));
+    entry.changed_flow().move = {Moving::out, 24};
+    add("queue-moving_out", queue_key("v", "q"), queue_value(entry));
   }
 
   void add_rules() {
@@ -283,6 +289,7 @@ class StoredBytes : public BrokerTest {
     entry.handle = vhost().find_queue(read.declare.auto_delete ? "second" : "first");
     EXPECT_EQ(read.id, entry.handle->id);
     EXPECT_TRUE(read.declare.durable);
+    if (read.move.moving != Moving::no) entry.changed_flow().move = read.move;
     entry.arguments = read.declare.arguments;
     entry.retry_override = SharedValue(read.retry_override);
     entry.flow_override = SharedValue(read.flow_override);
@@ -370,10 +377,10 @@ TEST_F(StoredBytes, OnlySomeFieldsRefuseAnUnknownValue) {
       if (!refusal(sample, whole).empty()) refused.insert(path);
     });
   }
-  EXPECT_EQ(refused,
-            (std::set<std::string>{"bindings", "except", "flow", "flow_override", "last_result",
-                                   "link.old_bindings", "rate", "replay.from", "replay.to",
-                                   "retry_override.type", "settings.type", "state", "tags"}));
+  EXPECT_EQ(refused, (std::set<std::string>{
+                         "bindings", "except", "exceptions", "flow", "flow_override", "last_result",
+                         "link.old_bindings", "rate", "replay.from", "replay.to",
+                         "retry_override.type", "settings.type", "state", "tags"}));
 }
 
 TEST_F(StoredBytes, AKeyWithMoreOrFewerPartsIsRefused) {

@@ -51,7 +51,7 @@ TEST(LimitsTable, HasWhatIsFixedAsTheProgramHasIt) {
       {"HTTP header, bytes", http.header_bytes_max},
       {"HTTP body with definitions or messages, bytes", http.body_bytes_max},
       {"HTTP body of other requests, bytes", http.small_body_bytes_max},
-      {"Arguments sent over HTTP, bytes", http::kArgumentBytesMax},
+      {"Arguments sent over HTTP, bytes", kArgumentBytesMax},
       {"HTTP header timeout, ms", http.header_timeout_ms},
       {"HTTP body timeout, ms", http.body_timeout_ms},
       {"HTTP idle timeout, ms", http.idle_timeout_ms}};

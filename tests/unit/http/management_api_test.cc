@@ -126,8 +126,8 @@ TEST_F(ManagementApi, NoMoreArgumentsAreTakenThanAFrameHolds) {
     return client->call("PUT", "/api/queues/%2F/q", body.dump());
   };
   constexpr size_t kAround = 4 + 2 + 1 + 4;  // of the table, the key, the type and the text
-  EXPECT_EQ(declared(http::kArgumentBytesMax - kAround).status, 201);
-  const Reply refused = declared(http::kArgumentBytesMax - kAround + 1);
+  EXPECT_EQ(declared(kArgumentBytesMax - kAround).status, 201);
+  const Reply refused = declared(kArgumentBytesMax - kAround + 1);
   EXPECT_EQ(refused.status, 400);
   EXPECT_NE(refused.body.find("'arguments' must have at most 131072 bytes"), std::string::npos)
       << refused.body;

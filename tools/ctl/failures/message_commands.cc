@@ -344,6 +344,7 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
   for (const char* key : {"problems", "unsearched"}) {
     for (const Json& sentence : at_path(page, key)) session.warn(cell(sentence));
   }
+  if (lines <= 0) name_unknown_queues(session, vhosts, o.filter);
   name_hidden_states(session, vhosts, filter, lines <= 0);
 }
 

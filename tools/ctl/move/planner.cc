@@ -83,6 +83,8 @@ std::string Planner::choose_pace(const Situation& now, const Json& queue, const 
   // While a client is left there, it may want these messages, or be about to reconnect.
   const bool is_left_over = now.is_deserted && messages > 0;
   if (!is_left_over) draining_.erase(place);
+  if (now.hand_overs.is_paused(place) && messages_in(queue) > 0)
+    return "it is paused there; resume it to let its jobs move";
   if (is_named(options_.drain, queue) || draining_.contains(place)) {
     pace = Pace::all;
     if (messages > 0) return kDrainNote;
@@ -102,7 +104,6 @@ std::string Planner::choose_pace(const Situation& now, const Json& queue, const 
     pace = Pace::all;
     return kDrainNote;
   }
-  if (now.hand_overs.is_paused(place)) return "it is paused there; resume it to let its jobs move";
   if (now.there.consumers.contains(place) || now.readers.are_there(place))
     return "move its consumers";
   if (messages == 0 && number_at(queue, "messages_planned") > 0)
