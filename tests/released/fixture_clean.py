@@ -253,9 +253,9 @@ def rule(shop: Ledger) -> None:
         status, answer = shop.broker.request(method, "/api/" + path, body)
         assert status in (201, 204), (path, status, answer)
 
-    # This message is requeued twice before its queue counts, and turning retries on stores that counter.
+    # This message is requeued twice before its queue counts, and turning retries on forgets that.
     shop.publish("ruled", "waits by a rule", expect=False)
-    shop.publish("ruled", "requeued before the rule").update(count=2)
+    shop.publish("ruled", "requeued before the rule")
     first = shop.take("ruled")
     for _ in range(2):
         shop.channel.basic_nack(shop.take("ruled", "requeued before the rule"), requeue=True)
@@ -448,9 +448,15 @@ def move(shop: Ledger) -> Object:
         "routing_key": "arriving", "payload": "", "payload_encoding": "string",
         "properties": {"headers": {"x-retry-cancel": "other"}}})
     until(lambda: broker.api("queues/shop/leaving")["messages"] == 0, "the outbox has the message")
-    del waiting["id"]
+    # Its trash keeps the pause of a group, and the wait of a job.
+    broker.api("queues/shop/gone", {"durable": True, "arguments": {**arguments, "x-group-by": "type"}}, "PUT")
+    broker.api("queues/shop/gone/group?key=a", {"paused": True}, "PUT")
+    assert broker.api("messages/shop/import", {**line, "stored_in": "gone"})["imported"] == 1
+    broker.api("queues/shop/gone", method="DELETE")
+    until(lambda: broker.api("messages/shop?queue=gone&state=discarded")["items"], "the trash has the message")
+    del waiting["id"], waiting["published_at"]
     return {"/api/messages/shop?queue=arriving": {"items": [waiting]},
-            "/api/queues/shop/leaving": {"paused": True},
+            "/api/messages/shop?queue=gone&state=discarded": {"items": [{"payload": "imported"}]},
             "/api/messages/shop?queue=amq.move-leaving&state=ready": {"items": [{"payload": "imported", "properties": {
                 "headers": {"x-tarry-record": {"kind": 1, "count": 3, "moved": 1}}}}]}}
 
