@@ -10,7 +10,7 @@ import pytest
 from ctl_rig import REFUSED, Rig
 from harness import Http, until
 from harness.client import Client, connect, receive
-from harness.trash import await_redrives, await_trash, bring_back, drop, figures, stored
+from harness.trash import await_redrives, await_trash, drop, figures, stored
 from harness.wire import short
 
 pytestmark = pytest.mark.core

@@ -5,6 +5,7 @@ tests/crash/move_ledger.py does that under load and kills. Run it with `tools/te
 import json
 import os
 import time
+from typing import Any
 
 import pytest
 from ctl_rig import REFUSED, USAGE, contains
@@ -16,7 +17,7 @@ from move_site import HOUR_MS, Site, policy, run_case
 pytestmark = pytest.mark.details
 
 
-def declare(s: Site, **more: object) -> Client:
+def declare(s: Site, **more: Any) -> Client:
     s.queue("dead", delayed_retry_min=HOUR_MS)
     s.queue("jobs", delayed_retry_min=HOUR_MS, dead_letter_exchange="", dead_letter_routing_key="dead",
             job_due_by="header:eta", job_id_by="header:id", **more)
@@ -107,7 +108,7 @@ def j34_a_cancel_or_a_replacement_holds_on_either_broker(s: Site) -> None:
     cancel(old, "e")
     plan(old, "e again", "e")
     expected = {"b new", "d again", "e again", "f old"}
-    until(lambda: stored(s.broker).keys() == expected, lambda: list(stored(s.broker)))
+    until(lambda: stored(s.broker).keys() == expected, lambda: str(list(stored(s.broker))))
     old.close()
     s.move()
     assert stored(s.broker).keys() == expected and not stored(s.old)
