@@ -150,8 +150,8 @@ void Balance::print() const {
   }
   if (total("unaccounted") == 0) return;
   std::cout << "The old broker's statistics do not say where those went. They may have fallen due, "
-               "expired, or been rejected or purged there, and the figures of a busy queue can be "
-               "off by some seconds of its traffic.\n";
+               "expired, or been cancelled, rejected or purged there, and the figures of a busy "
+               "queue can be off by some seconds of its traffic.\n";
 }
 
 }  // namespace ctl

@@ -62,7 +62,8 @@ void HandOvers::look(Survey& survey) {
 
 void HandOvers::expect_jobs() {
   if (!is_enabled_) return;
-  for (auto& [place, move] : here_moves_ = moves_of(here_)) {
+  here_moves_ = moves_of(here_);
+  for (auto& [place, move] : here_moves_) {
     if (at_path(move, "has_ids") != true || !at_path(move, "direction").is_null() ||
         !has_ids(place))
       continue;
