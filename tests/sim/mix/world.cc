@@ -323,6 +323,12 @@ void World::drain() {
     }
   }
   if (!failed()) at_rest();
+  // A job that was halted when it was discarded has come back halted.
+  for (size_t i = 0; i < plan_.queues.size() && !failed(); ++i) {
+    operator_.act_on(i, MessageState::waiting, {});
+    await_operator();
+  }
+  if (!failed()) at_rest();
   for (const FoundMessage& found : listed_) {
     const CopyId id = copy_of(found);
     if (!failed() && !plan_.queues.at(id.first).removes_by_itself() &&
