@@ -60,6 +60,8 @@ def test_every_recommended_command_works(broker, tmp_path):
     rig.run("export_definitions", definitions)
     own = {"definitions.json": definitions, "/var/backups/tarrymq/monday": str(tmp_path / "monday")}
     rig.run("publish", "orders", "order 4711")
+    own["orders.jsonl"] = str(tmp_path / "orders.jsonl")
+    (tmp_path / "orders.jsonl").write_text(rig.run("export_messages", "--queue", "orders", "--state", "any")[0])
     commands = re.findall(r"^  \$ tarrymqctl (.*)", rig.run("help", "tasks")[0], re.M)
     assert len(commands) > 20
     for command in commands:

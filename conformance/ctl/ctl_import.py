@@ -85,6 +85,15 @@ def contents(rig):
     return {one["payload"]: {key: one[key] for key in one.keys() - PLACES} for one in exported(rig)}
 
 
+def about(value, key=""):
+    """Lets instants differ a little, because each start measures anew how broker time differs from the time of day."""
+    if isinstance(value, dict):
+        return {name: one if name == "properties" else about(one, name) for name, one in value.items()}
+    if isinstance(value, list):
+        return [about(one) for one in value]
+    return pytest.approx(value, abs=1000) if (key == "time" or key.endswith("_at")) and value else value
+
+
 def take_all(broker, queue):
     client = Client(broker.amqp)
     return [one.body for one in iter(lambda: client.get(queue), None)]
@@ -99,7 +108,7 @@ def test_j30_every_state_arrives_as_it_was_and_survives_a_kill(broker):
         assert contents(rig)["waiting"]["attempt"] == len(contents(rig)["waiting"]["attempts"]) == 2
         other.kill()
         other.start()
-        assert contents(rig) == contents(source)
+        assert contents(rig) == about(contents(source))
         contains(rig.run("import_messages", "-", stdin=export(source))[0], "imported 0 messages, and skipped 9")
 
         client = Client(other.amqp)

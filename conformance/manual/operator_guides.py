@@ -75,7 +75,7 @@ def test_a_broker_on_a_copy_runs_no_cron_job_and_no_link(site: Site) -> None:
 
 
 def messages(broker: Broker) -> list[tuple[object, ...]]:
-    return sorted((one["payload"], one["state"], one["stored_in"], one.get("due_at"))
+    return sorted((one["payload"], one["state"], one["stored_in"], one.get("due_at") or 0)
                   for one in broker.api("messages?state=any")["items"])
 
 
@@ -91,7 +91,8 @@ def test_one_queue_is_restored_from_a_backup(site: Site) -> None:
         shutil.copytree(copy, second.data)
         site.ports["15673"] = second.start().http
         site.shell(example("restore-queue") * 2)
-    assert messages(site.broker) == before
+    # Each start measures anew how the broker's time differs from the time of day.
+    assert messages(site.broker) == [(*one[:3], pytest.approx(one[3], abs=1000)) for one in before]
 
 
 def test_a_vhost_moves_to_another_broker(site: Site) -> None:

@@ -32,6 +32,7 @@ NEEDS = [(re.compile(pattern + "$"), level) for pattern, level in (
     (r"\w+ /api/vhosts/{vhost}", "administrator"),
     (r"(PUT|POST|DELETE) /api/(vhost|user)-limits/.*", "administrator"),
     (r"\w+ /api/operator-policies/{vhost}/{name}", "administrator"),
+    (r"\w+ /api/moves.*", "administrator"),
     (r"PUT /api/cluster-name", "administrator"),
     (r"(PUT|DELETE) /api/(queues|exchanges)/.*/alerts", "policymaker"),
     (r"(POST|DELETE) /api/cluster/.*", "administrator"),

@@ -156,7 +156,7 @@ def changes_that_wait_for_the_followers_are_in_the_audit_record(cluster: Cluster
     cluster.start()
     cluster.wait_for(lambda: texts(leader) == ["v: created the vhost"], "its outcome has replaced it")
     expected = ["amqp: purged 3 messages", "db-password: may have created the parameter",
-                "dropped: may have dropped messages", "got: got 2 messages without putting them back in place",
+                "dropped: may have erased messages", "got: got 2 messages without putting them back in place",
                 "http: purged 3 messages", "v: created the vhost",
                 "waiting: may have purged messages that waited for a retry or a delay"]
     with Client(leader) as client:

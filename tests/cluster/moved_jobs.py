@@ -17,7 +17,7 @@ ARGUMENTS = {"x-job-id-by": "message-id", "x-delayed-retry-min": 1000}
 def write_export(cluster: Cluster) -> tuple[str, list[tuple[str, int, int]]]:
     """Returns the file, and the body, attempt and due time of each job in it."""
     tomorrow_ms = int(time.time() * 1000) + 86_400_000
-    jobs = [(f"job {number}", 2 + number % 5, tomorrow_ms + number * 7919 % JOBS) for number in range(JOBS)]
+    jobs = [(f"job {number}", 2 + number % 5, tomorrow_ms + number * 7919 % JOBS * 1000) for number in range(JOBS)]
     file = cluster.dir / "jobs.jsonl"
     file.write_text("".join(json.dumps({
         "id": f"1-0-1-{number:x}", "stored_in": "jobs", "state": "waiting", "payload": body, "attempt": attempt,
@@ -29,6 +29,14 @@ def write_export(cluster: Cluster) -> tuple[str, list[tuple[str, int, int]]]:
 def jobs_of(cluster: Cluster, node: Node) -> list[tuple[str, int, int]]:
     lines = cluster.ctl_ok(node, "--quiet", "export_messages", "--state", "any").splitlines()
     return sorted((one["payload"], one["attempt"], one["due_at"]) for one in map(json.loads, lines))
+
+
+def check_jobs(cluster: Cluster, node: Node, jobs: list[tuple[str, int, int]]) -> None:
+    found = jobs_of(cluster, node)
+    check([one[:2] for one in found] == [one[:2] for one in jobs], f"the {len(found)} jobs are not the expected ones")
+    # Each start measures anew how the broker's time differs from the time of day.
+    drift_ms = max(abs(one[2] - other[2]) for one, other in zip(found, jobs))
+    check(drift_ms < 1000, f"a due time has changed by {drift_ms} ms")
 
 
 def begin(node: Node, *words: str) -> subprocess.Popen[bytes]:
@@ -55,7 +63,7 @@ def with_an_import(cluster: Cluster) -> None:
         leader = fail_over(cluster, leader)
         command.kill()
     cluster.ctl_ok(leader, "import_messages", file)
-    check(jobs_of(cluster, leader) == jobs, "the jobs differ from those of the file")
+    check_jobs(cluster, leader, jobs)
 
     # The next leader also knows what was imported and has left the queue since.
     cluster.ctl_ok(leader, "purge_queue", "jobs", "--erase")
@@ -84,7 +92,7 @@ def with_a_move(top: Cluster) -> None:
     old.leader()
     source = old.start()[0]
     new.ctl_ok(target, *move())
-    check(jobs_of(new, target) == jobs, "the jobs differ from those before the move")
+    check_jobs(new, target, jobs)
     check(not jobs_of(old, source), "the old cluster still has jobs")
     new.compare_stores()
 

@@ -118,7 +118,7 @@ def outcome(broker, worker, is_exact):
 
     messages, = until(rest, "the workers have nothing left to do")
     ends = [(one["payload"], one["state"], one["queue"], one["last_error"], one["attempt"] if is_exact else None,
-             one["due_at"] // 1000 - one["properties"]["headers"]["eta"] // 1000 if one["state"] == "planned" else None)
+             round(one["due_at"] - one["properties"]["headers"]["eta"], -3) if one["state"] == "planned" else None)
             for one in messages]
     runs = [(body, count) for body, count, _ in worker.runs]
     done = {body for body, count in runs if body.endswith("done") and count >= int(body.split()[2])}

@@ -172,7 +172,9 @@ TEST_F(SlicedChange, AVhostIsWholeOrGoneAfterACrash) {
     for (const char* kind : {"queue", "binding"}) EXPECT_EQ(stored(disk, kind), kept * kQueues);
     for (const char* kind : {"exchange", "policy", "permission"})
       EXPECT_EQ(stored(disk, kind), kept) << kind;
-    EXPECT_EQ(stored(disk, "parameter"), 5 + 2 * kept);  // One is the mark of StoredTtls.
+    // One is the mark of StoredTtls, and the note of a wipe follows the deletion.
+    const size_t parameters = stored(disk, "parameter");
+    EXPECT_TRUE(parameters == 5 + 2 * kept || (kept == 0 && parameters == 6)) << parameters;
     EXPECT_EQ(after.parameters->list().size(), 4 + 2 * kept);
     EXPECT_EQ(after.queues->list({}).size(), kept * kQueues);
     EXPECT_EQ(disk.files->list("/d/queues")->size(), kept);

@@ -140,7 +140,7 @@ TEST_F(ClusterUpgrade, ARecoveryKeepsTheFormatThatEtcdHasLost) {
 
 TEST(ClusterFormat, AChangeOfTheStorageFormatsNeedsANewFormatOfTheCluster) {
   // src/cluster/README.md says what to do before you change these numbers.
-  EXPECT_EQ(kClusterFormatMax, 17u);
+  EXPECT_EQ(kClusterFormatMax, 18u);
   EXPECT_EQ(kDefinitionsFormat, "3");
   EXPECT_EQ(kFormatVersion, 2u);
 }
