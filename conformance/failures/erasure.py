@@ -104,6 +104,8 @@ def test_a_person_is_erased_in_every_state_and_from_the_records(broker, answer, 
         else:
             broker.kill()
             broker.start()
+            crm.reconnect()
+        crm.channel.queue_declare("mail", passive=True)   # The queue answers after it has taken the settlement.
         until(lambda: crm.api("GET", "queues/%2F/mail")["messages"] == 1, "only the other message is left")
         assert (crm.states(), crm.states("somebody")) == ([], ["ready"])
         for secret in SECRETS:

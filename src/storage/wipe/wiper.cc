@@ -155,6 +155,7 @@ void Wiper::end(SteadyTime now) {
   ended_at_ = now;
   last_run_ms_ = (now.ns - run_.began.ns) / 1'000'000;
   const bool was_clean = std::exchange(is_clean_, !has_request_ && run_.waits_for.empty());
+  if (is_clean_) has_follow_up_ = hurries_ = false;
   const bool is_news = std::exchange(waits_for_, run_.waits_for) != run_.waits_for || run_.is_new;
   // After a further erasure, the next run has the last word.
   if (is_clean_ && !was_clean) {
@@ -172,11 +173,11 @@ std::string Wiper::await(const std::atomic<bool>& cancel) {
   constexpr std::chrono::milliseconds kLookPause{50};
   std::unique_lock lock(mutex_);
   if (is_clean_) return {};
-  const bool is_covered = stage_ != Stage::idle && run_.is_new && !has_request_;
-  const uint64_t awaited = begun_runs_ + (is_covered ? 0 : 1);
-  if (!is_covered) has_follow_up_ = hurries_ = true;
+  // A run that is under way may have passed a record that could not be wiped then, and can now.
+  const uint64_t awaited = begun_runs_ + 1;
+  has_follow_up_ = hurries_ = true;
   wake_shards();
-  while (ended_runs_ < awaited) {
+  while (!is_clean_ && ended_runs_ < awaited) {
     if (cancel) return "the broker is stopping";
     if (parts_.files.barrier.alarm().on())
       return "the disk alarm is on; free some space and try again";

@@ -50,7 +50,7 @@ class Wiper {
   /// Says that something which was left for later can be wiped now.
   void follow_up();
 
-  /// Blocks until a run has covered all erasures so far. Returns "" or an error line.
+  /// Blocks until all is wiped that can be wiped now. Returns "" or an error line.
   std::string await(const std::atomic<bool>& cancel);
 
  private:

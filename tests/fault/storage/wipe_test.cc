@@ -1,7 +1,12 @@
 // The wipe: what it removes, and what crashes, errors and followers make of it.
 #include "tarrymq/storage/wipe.h"
 
+#include <future>
+#include <semaphore>
+
 #include "fault/storage/cluster_world.h"
+#include "storage/wipe/wiper.h"
+#include "tarrymq/storage/job_log.h"
 
 namespace tarry {
 namespace {
@@ -127,6 +132,35 @@ TEST_P(Wipes, AnErrorAtAnyCallOnlyDelaysIt) {
     EXPECT_THAT(files_with_secrets(*disk, next), testing::IsEmpty());
     next.check();
   }
+}
+
+TEST(Wipe, ABackupWaitsForAMessageThatWasSettledDuringTheRun) {
+  (void)set_log_level("off");
+  FaultyFileSystem fs;
+  StorageWorld world(fs);
+  ASSERT_TRUE(world.start() && world.append(2) && world.append(1) && world.commit());
+  const StorageWorld::Out held = world.deliver();
+  JobLog(world.log()).store_end(held.position);
+  ASSERT_TRUE(world.commit());
+  // An earlier backup keeps the run from ending after it has passed the message.
+  auto& store = world.store().impl();
+  store.backup_running = true;
+  ASSERT_FALSE(wipe_to_the_end(world));
+  world.settle(held);
+  ASSERT_TRUE(world.commit());
+
+  std::binary_semaphore waits(0);
+  store.wiper->attach(&waits, [&] { waits.release(); });
+  std::atomic<bool> cancel = false;
+  auto failure = std::async(std::launch::async, [&] { return store.wiper->await(cancel); });
+  waits.acquire();
+  store.wiper->detach(&waits);
+  store.backup_running = false;
+  // The clock stays within the pause between two runs, which only the backup can end.
+  for (int step = 0; step < 200; ++step) world.pass_time(20);
+  cancel = true;
+  EXPECT_EQ(failure.get(), "");
+  EXPECT_THAT(files_with_secrets(fs, world), testing::IsEmpty());
 }
 
 TEST(Wipe, AFollowerThatWasAwayLosesTheBytesAndNoLiveRecord) {
