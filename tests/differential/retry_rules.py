@@ -81,8 +81,7 @@ def has_requeued_under_contest(now: Situation) -> bool:
 
 
 def expires_while_waiting(now: Situation, effects: Effects) -> bool:
-    return any(now.delay_ms(one, is_failure) >= settings.LONG_MS
-               and (one.body in now.expiring or now.arguments(one.queue).get("x-message-ttl") == 0)
+    return any(now.delay_ms(one, is_failure) >= settings.LONG_MS and now.has_expired(one)
                for one, is_failure in effects.requeues())
 
 

@@ -91,7 +91,12 @@ class Situation:
         """Returns the longest delay that has begun in the present step and will end."""
         delays = [self.delay_ms(*requeue, in_rabbitmq) for requeue in self.ours.effects.requeues()
                   for in_rabbitmq in (False, True)]
+        # TarryMQ's timer ends the wait of an expired message with its next tick.
+        delays += [1 for one, _ in self.ours.effects.requeues() if self.has_expired(one)]
         return max((delay for delay in delays if delay < settings.LONG_MS), default=0)
+
+    def has_expired(self, one: Held) -> bool:
+        return one.body in self.expiring or self.arguments(one.queue).get("x-message-ttl") == 0
 
     def requeued_bodies(self, queue: str, to_wait: bool) -> list[str]:
         """Returns those that the present step has requeued, either for a long delay or not."""
