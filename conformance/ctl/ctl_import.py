@@ -145,6 +145,21 @@ def test_j30_properties_keep_their_bytes_and_an_edit_changes_only_itself(broker)
     assert client.last_header.endswith(table(kept) + rest)
 
 
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be"])
+def test_a_large_file_in_utf16_is_converted_in_parts_that_cut_no_character(broker, folder, encoding):
+    """The blank shifts the line by half a character, so that the first part ends within one in one of the files."""
+    rig, body = declare(broker.start()), "\N{GRINNING FACE}" * 600_000
+    publish(broker, "plain", [b"short"])
+    line = json.loads(export(rig)) | {"payload": body}
+    rig.run("purge_queue", "plain")
+    file = os.path.join(folder, "export.jsonl")
+    for number, start in enumerate(["\ufeff", "\ufeff "]):
+        with open(file, "w", encoding=encoding) as out:
+            out.write(start + json.dumps(line, ensure_ascii=False))
+        rig.run("import_messages", file, "--label", str(number))
+    assert take_all(broker, "plain") == [body.encode()] * 2
+
+
 @pytest.mark.parametrize("encoding", ["utf-8-sig", "utf-16"])
 def test_j30_a_file_from_windows_is_read_in_order_and_a_bad_line_loses_nothing_else(broker, folder, encoding):
     rig, bodies = declare(broker.start()), [f"größe {number}".encode() for number in range(30)]

@@ -131,13 +131,19 @@ ImportFile::ImportFile(const std::string& name)
   }
   const std::string start = read_part(file_.get(), 0, 2);
   if (start != "\xFF\xFE" && start != "\xFE\xFF") return;
-  std::string whole;
-  for (std::string more; !(more = read_part(file_.get(), whole.size(), kReadBytes)).empty();)
-    whole += more;
-  const auto text = tarry::utf8_from_utf16(whole);
-  if (!text) throw Failure{kExitUsage, name + " is not valid UTF-16; save it as UTF-8"};
-  *this = ImportFile();
-  if (!append(*text)) fail_for_file("cannot write a temporary file");
+  ImportFile converted;
+  uint64_t offset = start.size();
+  for (std::string part; !(part = read_part(file_.get(), offset, kReadBytes)).empty();) {
+    // The two halves of a surrogate pair have to be in one part.
+    const size_t high_byte_at = kReadBytes - (start.front() == '\xFF' ? 1 : 2);
+    if (part.size() == kReadBytes && (part[high_byte_at] & 0xFC) == 0xD8)
+      part.resize(kReadBytes - 2);
+    offset += part.size();
+    const auto text = tarry::utf8_from_utf16(start + part);
+    if (!text) throw Failure{kExitUsage, name + " is not valid UTF-16; save it as UTF-8"};
+    if (!converted.append(*text)) fail_for_file("cannot write a temporary file");
+  }
+  file_ = std::move(converted.file_);
 }
 
 bool ImportFile::append(std::string_view bytes) {
