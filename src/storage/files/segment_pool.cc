@@ -177,7 +177,10 @@ void SegmentPool::trim_idle() {
 void SegmentPool::each_second() {
   constexpr uint64_t kUnusedSecondsMax = 5;
   std::unique_lock lock(mutex_);
-  if (++unused_seconds_ < kUnusedSecondsMax) return;
+  if (++unused_seconds_ >= kUnusedSecondsMax) unlink_ready(std::move(lock));
+}
+
+void SegmentPool::unlink_ready(std::unique_lock<std::mutex> lock) {
   const std::vector<std::string> names = std::exchange(ready_, {});
   count_ -= names.size();
   lock.unlock();
@@ -198,11 +201,7 @@ FileError SegmentPool::trim_all() {
 void SegmentPool::set_wiping(bool wiping) {
   std::unique_lock lock(mutex_);
   wiping_ = wiping;
-  if (!wiping) return;
-  const std::vector<std::string> names = std::exchange(ready_, {});
-  count_ -= names.size();
-  lock.unlock();
-  for (const std::string& name : names) unlink_later(path_of(name));
+  if (wiping) unlink_ready(std::move(lock));
 }
 
 void SegmentPool::unlink_discarded() {

@@ -75,6 +75,7 @@ class SegmentPool {
   std::atomic<bool> closed{false};
 
  private:
+  void unlink_ready(std::unique_lock<std::mutex> lock);
   static constexpr size_t kFilesMax = 8;
   uint64_t file_bytes_max() const { return segment_bytes_ / 4 * 6; }
   struct End {
