@@ -9,25 +9,8 @@
 namespace tarry::http {
 namespace {
 
-std::string matches_text(MatchCounts matched) {
-  if (const uint64_t unacked = std::exchange(matched.unacked, 0)) {
-    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
-           counted(unacked, "unacknowledged message matches.", "unacknowledged messages match.");
-  }
-  if (const uint64_t ready = std::exchange(matched.ready, 0)) {
-    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
-           counted(ready, "ready message matches.", "ready messages match.");
-  }
-  if (const uint64_t dropped =
-          std::exchange(matched.dropped, 0) + std::exchange(matched.discarded, 0)) {
-    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
-           counted(dropped, "message in the trash matches.", "messages in the trash match.");
-  }
-  if (const uint64_t planned = std::exchange(matched.planned, 0)) {
-    return (matched.sum() > 0 ? matches_text(matched) + " " : "") +
-           counted(planned, "planned message matches.", "planned messages match.");
-  }
-  if (matched.waiting + matched.dead == 0) return "No message matches.";
+std::string failed_matches_text(const MatchCounts& matched) {
+  if (matched.waiting + matched.dead == 0) return "";
   if (matched.waiting == 0)
     return counted(matched.dead, "dead letter matches.", "dead letters match.");
   if (matched.dead + matched.last_attempt == 0)
@@ -41,6 +24,19 @@ std::string matches_text(MatchCounts matched) {
   if (matched.waiting + matched.dead == 1) return text + ", and it is on its last attempt.";
   return text + ", and " +
          counted(matched.last_attempt, "is on its last attempt.", "are on their last attempt.");
+}
+
+std::string matches_text(const MatchCounts& matched) {
+  std::string text = failed_matches_text(matched);
+  const auto add = [&text](uint64_t count, const char* one, const char* many) {
+    if (count > 0) add_listed(text, counted(count, one, many), " ");
+  };
+  add(matched.planned, "planned message matches.", "planned messages match.");
+  add(matched.dropped + matched.discarded, "message in the trash matches.",
+      "messages in the trash match.");
+  add(matched.ready, "ready message matches.", "ready messages match.");
+  add(matched.unacked, "unacknowledged message matches.", "unacknowledged messages match.");
+  return text.empty() ? "No message matches." : text;
 }
 
 std::string retry_text(const FailureOrder& order, const MatchCounts& matched) {
