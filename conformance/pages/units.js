@@ -29,12 +29,17 @@ check('figures are written as people read them', async () => {
   all(f.short_count, [[0, '0'], [950, '950'], [1200, '1.2k'], [3400000, '3.4M'], [0.25, '0.25']]);
   all(f.duration, [[0, '0s'], [250, '250ms'], [1000, '1s'], [1500, '1.5s'], [59999, '1m'], [125000, '2m5s'], [3600000, '1h'],
     [12000000, '3h20m'], [352800000, '4d2h'], [undefined, '–']]);
+  all(f.exact_duration, [[0, '0s'], [250, '250ms'], [1005, '1s5ms'], [300000, '5m'], [95400000, '1d2h30m'], [86400001, '1d1ms']]);
   equal(f.from_now(10000, 6000), 'in 4s', 'soon');
   equal(f.from_now(6000, 126000), '2m ago', 'past');
   equal(f.from_now(6000, 6100), 'now', 'now');
   equal(f.from_now(null), '–', 'never');
   equal(f.local_ms(' 2026-11-30 14:00 '), new Date(2026, 10, 30, 14).getTime(), 'a local time');
-  for (const text of ['', '5h', '2026-02-30 14:00', '2026-11-30T14:00Z']) equal(Number.isNaN(f.local_ms(text)), true, `"${text}"`);
+  const nine = new Date(2026, 10, 1, 9).getTime();
+  equal(f.local_ms('11:00', false, nine), new Date(2026, 10, 1, 11).getTime(), 'a time of today');
+  equal(f.local_ms('11:00', true, nine), new Date(2026, 9, 31, 11).getTime(), 'a past time that today has not reached');
+  equal(f.local_ms('8:05:30', true, nine), new Date(2026, 10, 1, 8, 5, 30).getTime(), 'a past time of today');
+  for (const text of ['', '5h', '25:00', '2026-02-30 14:00', '2026-11-30T14:00Z']) equal(Number.isNaN(f.local_ms(text)), true, `"${text}"`);
 });
 
 check('characters that hide or turn a text are spelt out', async () => {

@@ -52,6 +52,20 @@ export function duration(ms) {
   return Math.floor(seconds / size) + name + (more > 0 ? more + small_name : '');
 }
 
+/**
+ * Writes a duration without rounding, as in 1d2h30m or 1s5ms. A form that is filled with it keeps the stored value.
+ * @param {number} ms
+ * @returns {string}
+ */
+export function exact_duration(ms) {
+  let left = ms;
+  return Object.entries({ d: 864e5, h: 36e5, m: 6e4, s: 1e3, ms: 1 }).map(([name, size]) => {
+    const part = Math.floor(left / size);
+    left %= size;
+    return part > 0 ? part + name : '';
+  }).join('') || '0s';
+}
+
 /** How far away an instant (ms) is: "in 4s", "2m ago", "now". */
 export function from_now(at, now = Date.now()) {
   if (!known(at) || at === 0) return DASH;
@@ -72,8 +86,20 @@ export function clock(at) {
     ? time : `${d.getFullYear()}-${two(d.getMonth() + 1)}-${two(d.getDate())} ${time}`;
 }
 
-/** Returns the ms of a date or a time without a zone, which is local on these pages, and else NaN. The API reads all other forms. */
-export function local_ms(typed) {
+/**
+ * Returns the ms of a date or a time without a zone, which is local on these pages, and else NaN. The API reads all other forms.
+ * @param {string} typed A time without a date, such as 11:00, is today's.
+ * @param {boolean} [is_past] Takes yesterday's if today's is still to come.
+ * @param {number} [now]
+ * @returns {number}
+ */
+export function local_ms(typed, is_past = false, now = Date.now()) {
+  const [, ...of_day] = /^([01]?\d|2[0-3]):([0-5]\d)(?::([0-5]\d))?$/.exec(typed.trim()) ?? [];
+  if (of_day.length > 0) {
+    const at = new Date(now);
+    at.setHours(Number(of_day[0]), Number(of_day[1]), Number(of_day[2] ?? 0), 0);
+    return is_past && at.getTime() > now ? at.setDate(at.getDate() - 1) : at.getTime();
+  }
   const [, day, time = '00:00'] = /^(\d{4}-\d\d-\d\d)(?:[ T]([\d:.]+))?$/.exec(typed.trim()) ?? [];
   return day && new Date(`${day}T12:00Z`).toJSON()?.startsWith(day) ? Date.parse(`${day}T${time}`) : NaN;
 }

@@ -1,6 +1,6 @@
 // All settings of one queue, each with its source.
 import { path } from '../js/api.js';
-import { duration } from '../js/format.js';
+import { exact_duration } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
@@ -13,7 +13,7 @@ const SOURCES = {
 };
 
 function value_text(name, value) {
-  if (TIMES.includes(name) && value > 0) return duration(value);
+  if (TIMES.includes(name) && value > 0) return exact_duration(value);
   return value === '' ? '""' : String(value);
 }
 

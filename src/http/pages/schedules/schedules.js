@@ -2,7 +2,7 @@
 import { del, get, is_me, may, path, post, put, query } from '../js/api.js';
 import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
 import { Choice, Text, useForm } from '../js/form.js';
-import { parse_exactly, visible } from '../js/format.js';
+import { exact_duration, parse_exactly, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
@@ -12,7 +12,7 @@ import { useSettled, useStore } from '../js/use.js';
 import { useVhosts } from '../views/exchanges.js';
 import { Below, OwnerField, RESUME_WARNING, name_of, owner_of } from '../views/links.js';
 import { MessageFields, message_of, message_texts } from '../views/publish.js';
-import { exact_duration, filled_in } from '../views/schedule.js';
+import { filled_in } from '../views/schedule.js';
 import { RecentChanges } from '../views/timeline.js';
 
 const ZONES = Intl.supportedValuesOf('timeZone');

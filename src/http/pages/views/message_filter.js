@@ -56,7 +56,7 @@ const USELESS = { waiting: ['reason', 'stored_in'], dead: ['halted', 'due_before
 
 /** The address has a local time in ms, and any other text as it was typed. */
 const local_time = (value) => (/^\d{12,14}$/.test(value) ? new Date(value - new Date(Number(value)).getTimezoneOffset() * 60000).toISOString().slice(0, 16).replace('T', ' ') : value);
-const time_of = (typed) => String(local_ms(typed) || typed.trim());
+const time_of = (typed, is_past) => String(local_ms(typed, is_past) || typed.trim());
 
 /** A field that applies its text on Enter or when one leaves it, because each change starts a search. */
 export function Condition({ value = '', options, onChange, is_time, ...more }) {
@@ -67,7 +67,7 @@ export function Condition({ value = '', options, onChange, is_time, ...more }) {
     const all = options.some(([key]) => key === given) ? options : [...options, [given, visible(given)]];
     return html`<${Choice} ...${more} value=${given} options=${all} onChange=${onChange} />`;
   }
-  const apply = ({ target }) => { if (target.value !== given) onChange(is_time ? time_of(target.value) : target.value); };
+  const apply = ({ target }) => { if (target.value !== given) onChange(is_time ? time_of(target.value, is_time === 'past') : target.value); };
   const pressed = (event) => {
     if (event.key !== 'Enter') return;
     event.preventDefault();   // It must not send a form whose dry run had another filter.

@@ -2,7 +2,7 @@
 import { may, path, put } from '../js/api.js';
 import { Form, ask, attempt, done } from '../js/dialog.js';
 import { Text, useForm } from '../js/form.js';
-import { duration, rate } from '../js/format.js';
+import { duration, exact_duration, rate } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Countdown, Facts, Panel } from '../js/parts.js';
@@ -33,7 +33,7 @@ export function QueueAlerts({ q }) {
   const state_wait = change(`The wait of ${q.name}`, {
     action: 'Apply', label: 'Longest wait', hint: 'such as 2m or 3h; empty: the broker judges by what is usual',
     about: 'The queue needs action once a message has waited this long. An outage, a loop or a stuck worker still counts sooner.',
-    initial: data.max_wait === null ? '' : duration(data.max_wait), send: (text) => put(here, { max_wait: text || null }) });
+    initial: data.max_wait === null ? '' : exact_duration(data.max_wait), send: (text) => put(here, { max_wait: text || null }) });
   const mute = change(`Mute ${q.name}`, {
     action: 'Mute', label: 'Duration', hint: 'such as 30m or 2h; empty: until somebody ends the mute',
     about: 'The queue asks for no action in the overview, the chat or Prometheus. Its findings stay in the overview as notices.',
@@ -45,7 +45,7 @@ export function QueueAlerts({ q }) {
   return html`
     <${Panel} title="Alerts" tools=${tools}>
       <${Facts} of=${[
-        ['Longest wait', data.max_wait === null ? 'judged by what is usual' : `${duration(data.max_wait)}, as stated`],
+        ['Longest wait', data.max_wait === null ? 'judged by what is usual' : `${exact_duration(data.max_wait)}, as stated`],
         ['Mute', data.muted && (data.muted_until ? html`ends <${Countdown} at=${data.muted_until} />` : 'without an end')],
         ['Usual wait', usual_time(data.usual?.wait_ms)], ['Usual job', usual_time(data.usual?.work_ms)],
         ['Usually failed', usual_share(data.usual?.failed_share)], ['Usually lost', usual_share(data.usual?.lost_share)],

@@ -1,6 +1,6 @@
 // The retry and flow settings as fields of a form, and the schedule that the broker makes of them while one types.
 import { query } from '../js/api.js';
-import { count, duration, visible } from '../js/format.js';
+import { count, duration, exact_duration, visible } from '../js/format.js';
 import { Choice, Text } from '../js/form.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -82,13 +82,7 @@ export function setting_text(key, value) {
   if (key === 'delays') return value.replaceAll(',', ', ');   // so that a long list wraps
   if (typeof value !== 'number') return visible(String(value));
   if (key === 'jitter') return `${value} %`;
-  return SETTING_KEYS.some(([name, , , kind]) => name === key && kind === 'duration') ? duration(value) : count(value);
-}
-
-/** Writes milliseconds in the largest unit that keeps them exact. */
-export function exact_duration(ms) {
-  const unit = Object.entries({ h: 36e5, m: 6e4, s: 1e3 }).find(([, size]) => ms % size === 0);
-  return unit ? `${ms / unit[1]}${unit[0]}` : String(ms);
+  return SETTING_KEYS.some(([name, , , kind]) => name === key && kind === 'duration') ? exact_duration(value) : count(value);
 }
 
 /** Returns the texts of a form for the settings that an object of the API has. */

@@ -19,7 +19,7 @@ const FIELDS = {
   kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter link schedule connection definitions node cluster') },
   action: { label: 'Action', options: choices('purge delete drop get create change bind unbind pause resume run restart close_breakers retry postpone dead_letter redrive '
     + 'cancel_redrive import close reset backup drain hand_over finish_upgrade recover') },
-  since: { label: 'Since', is_time: true, placeholder: '5h or 2026-11-30 14:00' },
+  since: { label: 'Since', is_time: 'past', placeholder: '5h, 11:00 or 2026-11-30 14:00' },
   until: { label: 'Until', is_time: true, placeholder: 'now' },
 };
 const LATEST = 5;
