@@ -19,7 +19,7 @@ import { LogIn } from '../views/log_in.js';
 import { Logs } from '../views/logs.js';
 import { MessagePage } from '../views/message_page.js';
 import { Overview } from '../views/overview.js';
-import { Policies } from '../views/policies.js';
+import { Policies } from '../rules/policies.js';
 import { Queue } from '../views/queue.js';
 import { Queues } from '../views/queues.js';
 import { Retries } from '../views/retries.js';

@@ -10,8 +10,8 @@ import { Badge, Name, Table, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { RecentChanges } from './timeline.js';
-import { useVhosts } from './exchanges.js';
+import { RecentChanges } from '../views/timeline.js';
+import { useVhosts } from '../views/exchanges.js';
 
 const QUEUES = [['queues', 'queues'], ['classic_queues', 'classic queues'], ['quorum_queues', 'quorum queues'], ['streams', 'streams']];
 const KNOWN = {
