@@ -39,6 +39,7 @@ struct BrokerOptions {
   uint64_t got_bytes_max = UINT64_MAX;  // of the messages that one HTTP request gets
   size_t audit_entries_max = 0;         // With 0, changes are only logged.
   TrashBounds trash;
+  size_t redrives_per_queue_max = 16;  // that run at the same time
   bool store_every_job = true;
   std::string default_queue_type{};  // for vhosts that have none; "" is classic
   bool relaxed_quorum_redeclaration = false;

@@ -120,6 +120,9 @@ struct RedriveRequest {
   bool dry_run = false;
   std::optional<ReplayRange>
       replay{};  // Only a stream takes it, and replays everything without it.
+  /// The answer waits this long for the end. If the redrive has moved all its messages by then, it
+  /// leaves its entry in the audit record to the caller.
+  uint32_t patience_ms = 0;
 };
 struct RedriveStarted {
   uint64_t id = 0;  // 0: a dry run
@@ -127,6 +130,7 @@ struct RedriveStarted {
   uint64_t matched = 0;
   RedriveTargets missing{};  // those of them that would go to queues which do not exist
   std::string reason{};      // why nothing matches
+  bool has_ended = false;    // within the request's patience
 };
 struct RedriveInfo {
   uint64_t id = 0;

@@ -34,6 +34,7 @@ struct EraseOrder {
   WaitingAct act = WaitingAct::drop;
   /// The queue first removes these from the examples of its causes, and from its breaker.
   std::shared_ptr<const ErasedErrors> forget{};
+  uint64_t limit = UINT64_MAX;  // It erases no more messages than this.
 };
 
 /// The answer comes when the erasure is durable.

@@ -124,6 +124,7 @@ struct GroupAnswer {
   std::vector<GroupLook> groups{};
   uint64_t purged = 0;
   std::optional<PeerError> error{};
+  uint64_t kept = 0, removed_ms = 0;  // as in WaitingOutcome
 };
 
 }  // namespace tarry

@@ -94,6 +94,8 @@ struct WaitingOrder {
   uint32_t delay_ms = 0;         // postpone: none of them is due before this has passed
   bool purges = false;           // it also takes the planned messages that it does not name
   bool to_trash = false;         // drop: they end as in a purge of their queue
+  uint64_t removed_ms = 0;       // to_trash: the instant of the purge that this is a part of
+  uint64_t limit = UINT64_MAX;   // It takes no more messages than this.
 };
 
 /// Counts the messages that a filter selects or may select, but that an action passes over.
