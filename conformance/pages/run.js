@@ -8,8 +8,13 @@ const { Broker } = require('./broker.js');
 const { start } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
-const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth']
+const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
+  'changes',
+]
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
+
+/** These groups make all that they need. */
+const UNSEEDED = ['oauth', 'changes'];
 
 async function main() {
   const words = process.argv.slice(2);
@@ -21,7 +26,7 @@ async function main() {
   const at_end = [];   // ends what several checks share
   try {
     const api = new Api(broker.base);
-    if (wanted.some((c) => c.group !== 'oauth')) seeded = await seed(api, broker.url);
+    if (wanted.some((c) => !UNSEEDED.includes(c.group))) seeded = await seed(api, broker.url);
     const world = { api, base: broker.base, broker, browser, seeded, at_end };
     for (const { name, run } of wanted) {
       const contexts = new Set(browser.contexts());

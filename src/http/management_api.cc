@@ -176,6 +176,7 @@ ManagementApi::ManagementApi(Monitor& monitor, const HttpSettings& settings)
 }
 
 void ManagementApi::admit(Request& head, Admitted done) {
+  take_dry_run_prefix(head);
   auto match = router_.match(head.method, head.segments);
   if (match.allow.empty()) return done(Response::not_found(), {});
   if (match.route == nullptr) {
@@ -241,7 +242,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
 void ManagementApi::stop_workers() {
   listing_workers_.stop();
   bulk_worker_.stop();
-  auditor_.stop();
+  served_.stop();
 }
 
 Places* ManagementApi::places_for(Work work) {
@@ -293,16 +294,15 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
     return responder.send(Response::error(
         503, "busy", "too many changes are waiting, probably for the disk; try again later"));
   }
-  if (is_change && lead_check_ != nullptr)
+  if (is_change && lead_check_ != nullptr && !request->audit.is_dry_run)
     responder = prove_lead_first(*lead_check_, request, std::move(responder));
-  if (work == Work::quick && !large)
-    return auditor_.serve(*route, std::move(request), std::move(responder));
+  if (work == Work::quick && !large) return served_.serve(std::move(request), std::move(responder));
   const bool bulky = large || work == Work::bulk || work == Work::exporting;
   responder = (bulky ? bulk_worker_ : listing_workers_).adopt(std::move(responder));
-  const auto begin = [this, route, work, request, responder](std::shared_ptr<void> place) {
+  const auto begin = [this, work, request, responder](std::shared_ptr<void> place) {
     // The broker keeps the messages in memory until their removal is stored.
     if (work == Work::taking) request->held.push_back(std::move(place));
-    auditor_.serve(*route, request, responder);
+    served_.serve(request, responder);
   };
   if (Places* places = places_for(work)) {
     // Admission has checked the vhost of a path. A request about all vhosts waits as its user's.

@@ -4,7 +4,7 @@
 #include <string>
 #include <string_view>
 
-#include "http/api/auditor.h"
+#include "http/api/changes.h"
 #include "http/server/local_names.h"
 #include "http/server/message.h"
 #include "http/server/places.h"
@@ -64,7 +64,7 @@ class ManagementApi final : public Api {
   const size_t connections_max_;
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
-  Auditor auditor_{context_, router_};
+  Changes served_{context_, router_};
   WorkerPool listing_workers_{2},
       bulk_worker_{1};  // They use the members above, so they end first.
 };

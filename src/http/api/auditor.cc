@@ -5,40 +5,12 @@
 #include "http/api/common.h"
 #include "http/api/proven_answer.h"
 #include "tarrymq/broker/management/audit.h"
-#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
 
 /// One request must not fill the record.
 constexpr size_t kEntriesPerRequestMax = 100;
-
-/// Returns the value in a GET's answer, null if there is no such object, or nothing if the answer
-/// does not tell.
-std::optional<Json> audited_value(const Audit& row, const Response& shown) {
-  if (shown.status == 404) return Json();
-  if (shown.status != 200 || shown.rest) return std::nullopt;
-  const Json whole = Json::parse(shown.body, nullptr, false);
-  const Json::json_pointer part(row.part);
-  if (whole.is_discarded() || !whole.contains(part) || whole[part].empty()) return Json();
-  if (row.fields.empty()) return whole[part];
-  Json value = Json::object();
-  for (const auto& item : whole[part].items()) {
-    const bool is_listed = std::ranges::count(items_of(row.fields, " "), item.key()) > 0;
-    if (is_listed != row.fields.starts_with('-')) value[item.key()] = item.value();
-  }
-  return value;
-}
-
-class CallingSink final : public Responder::Sink {
- public:
-  explicit CallingSink(std::function<void(Response)> then) : then_(std::move(then)) {}
-  void deliver(Response response) override { then_(std::move(response)); }
-  void run_later(std::function<void()> work) override { work(); }
-
- private:
-  const std::function<void(Response)> then_;
-};
 
 }  // namespace
 
@@ -72,8 +44,8 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
       self->route_.handler(self->request_, Responder(self));
     };
     if (row_.shown_by.empty()) return run();
-    read([self = shared_from_this(), run](std::optional<Json> value) {
-      self->old_ = std::move(value);
+    auditor_.shown_.read(route_, *request_, [self = shared_from_this(), run](ShownValue old) {
+      self->old_ = std::move(old.value);
       self->responder_.go_on_later(run);
     });
   }
@@ -87,16 +59,15 @@ class Auditor::Change final : public Responder::Sink, public std::enable_shared_
       return responder_.send(std::move(response));
     }
     response_ = std::move(response);
-    if (row_.shown_by.empty()) return finish(std::nullopt);
-    read(
-        [self = shared_from_this()](std::optional<Json> value) { self->finish(std::move(value)); });
+    auditor_.shown_.read(route_, *request_, [self = shared_from_this()](ShownValue now) {
+      self->finish(std::move(now.value));
+    });
   }
   void run_later(std::function<void()> work) override { responder_.go_on_later(std::move(work)); }
   bool abandoned() const override { return responder_.abandoned(); }
 
  private:
   void intend();
-  void read(std::function<void(std::optional<Json>)> then);
   AuditEvent describe(const std::optional<Json>& now) const;
   std::vector<AuditEvent> for_each_object(AuditEvent event) const;
   void finish(std::optional<Json> now);
@@ -126,21 +97,6 @@ void Auditor::Change::intend() {
   // That of a queue is the body already, without what the route hides of it.
   if (event.kind != "queue") event.new_value = is_plain ? body_ : Json();
   intent_ = auditor_.context_.broker.audit->intend(std::move(event));
-}
-
-void Auditor::Change::read(std::function<void(std::optional<Json>)> then) {
-  auto get = std::make_shared<Request>();
-  get->caller = request_->caller;
-  size_t captures = 0;
-  for (const std::string_view segment : items_of(row_.shown_by.substr(1), "/"))
-    get->segments.emplace_back(segment.starts_with('{') ? request_->capture(captures++) : segment);
-  auto match = auditor_.router_.match(Method::get, get->segments);
-  if (match.route == nullptr) return then(std::nullopt);
-  get->captures = std::move(match.captures);
-  if (!match.route->query_capture.empty()) get->captures.push_back(request_->capture(captures));
-  const Responder to = auditor_.reader_.adopt(Responder(std::make_shared<CallingSink>(
-      [row = row_, then](const Response& shown) { then(audited_value(row, shown)); })));
-  to.go_on_later([route = match.route, get, to] { route->handler(get, to); });
 }
 
 AuditEvent Auditor::Change::describe(const std::optional<Json>& now) const {
@@ -210,7 +166,7 @@ void Auditor::Change::finish(std::optional<Json> now) {
 }
 
 void Auditor::serve(const Route& route, std::shared_ptr<Request> request, Responder responder) {
-  if (request->method == Method::get || !context_.broker.audit || route.audit.kind == nullptr)
+  if (!context_.broker.audit || route.audit.kind == nullptr)
     return route.handler(std::move(request), std::move(responder));
   std::make_shared<Change>(*this, route, std::move(request), std::move(responder))->begin();
 }

@@ -2,8 +2,7 @@
 
 #include <memory>
 
-#include "http/server/router.h"
-#include "http/server/worker_pool.h"
+#include "http/api/shown_value.h"
 
 namespace tarry::http {
 
@@ -17,18 +16,16 @@ std::string audit_text(const Json& object, const char* key);
 /// old and new values come from the resource's own GET, and the rest from the handler's AuditNote.
 class Auditor {
  public:
-  Auditor(Context& context, const Router& router) : context_(context), router_(router) {}
+  Auditor(Context& context, ShownValues& shown) : context_(context), shown_(shown) {}
 
   /// Runs the route's handler where the request is served.
   void serve(const Route& route, std::shared_ptr<Request> request, Responder responder);
-  void stop() { reader_.stop(); }
 
  private:
   class Change;
 
   Context& context_;
-  const Router& router_;
-  WorkerPool reader_{1};  // With a thread of its own, a change waits for nobody's listing.
+  ShownValues& shown_;
 };
 
 }  // namespace tarry::http

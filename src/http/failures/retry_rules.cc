@@ -167,7 +167,7 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
 
 /// A misspelt dry run must not change anything, so every other parameter is refused.
 bool asks_for_dry_run(const Request& request, BodyReader& reader) {
-  bool asked = reader.flag("dry_run", false);
+  bool asked = reader.flag("dry_run", false) || request.audit.is_dry_run;
   for (const auto& [key, value] : request.query) {
     if (key != "dry_run")
       reader.fail("unknown query parameter '" + key + "': expected dry_run");

@@ -113,6 +113,7 @@ Json operation_json(const Route& route) {
   for (const std::string_view status : items_of(route.statuses, " "))
     out["responses"][status] = response_of(route, status);
   out["responses"]["default"]["$ref"] = "#/components/responses/Error";
+  if (!route.words.what.empty()) out["x-tarry-dry-run"] = "/api/dry-run" + path.substr(4);
   if (route.access == Access::anyone) out["security"] = Json::array();
   if (is_cluster_route(route))
     out["security"] = Json::parse(R"([{"basic": []}, {"token": []}, {"cluster_secret": []}])");

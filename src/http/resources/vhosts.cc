@@ -75,12 +75,19 @@ Result<Listing, Response> list_vhosts(Context& context, const Request& request) 
   if (!query) return Response::bad_request(query.error());
   const Scope scope = VhostFilter::for_totals(context, request.caller).scope("");
   // Every page of the web interface asks for the names, and that should not visit every queue.
-  if (query->columns == std::vector<std::string>{"name"} &&
+  const auto is_cheap = [](const std::string& key) {
+    return key == "name" || key == "has_permissions";
+  };
+  if (!query->columns.empty() && std::ranges::all_of(query->columns, is_cheap) &&
       (query->sort.empty() || query->sort == "name")) {
-    return listing_of(context.broker.vhosts->list_without_totals(scope), &VhostInfo::name,
-                      [](const VhostInfo& one, const Fields&) {
-                        return Json{{"name", one.name}};
-                      });
+    const auto render = [&context, login = login_of(request.caller)](const VhostInfo& one,
+                                                                     const Fields& fields) {
+      ObjectWriter out(fields, {{"name", one.name}});
+      out.lazy("has_permissions",
+               [&] { return context.broker.permissions->may_access(login, one.name); });
+      return out.take();
+    };
+    return listing_of(context.broker.vhosts->list_without_totals(scope), &VhostInfo::name, render);
   }
   return listing_of(context.broker.vhosts->list(scope), &VhostInfo::name,
                     [&context, wanted = *range](const VhostInfo& one, const Fields& fields) {

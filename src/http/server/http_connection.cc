@@ -314,6 +314,10 @@ void HttpConnection::on_head(error_code ec) {
   request_->content_type = field(message, "Content-Type");
   request_->close_reason = field(message, "X-Reason");
   request_->scope_vhost = field(message, "X-Vhost");
+  request_->if_match = field(message, "If-Match");
+  request_->if_none_match = field(message, "If-None-Match");
+  request_->confirm = field(message, "Tarry-Confirm");
+  request_->prefers_etag = field(message, "Prefer") == "etag";
   request_->user_agent = field(message, "User-Agent");
   for (auto [line, end] = message.equal_range(bhttp::field::cookie); line != end; ++line)
     request_->cookies.append(std::string_view(line->value())).append(";");

@@ -31,11 +31,30 @@ enum class Method : uint8_t { get, put, post, del, other };  // HEAD counts as g
 
 /// What a handler tells the auditor before it answers.
 struct AuditNote {
-  bool is_dry_run = false;
+  bool is_dry_run = false;        // A handler with a DryRun also finds it set.
   std::optional<uint64_t> count;  // of messages
   Json value;                     // It takes the place of the body.
   /// The queues or users that each get an entry, with their counts.
   std::optional<std::vector<std::pair<std::string, std::optional<uint64_t>>>> objects;
+};
+
+/// What a handler says of a change, in whole sentences. In a dry run it is what would happen, and
+/// otherwise what has happened.
+struct Report {
+  std::string summary;  // "": it follows from the route's Words
+  std::vector<std::string> notes;
+  std::vector<std::string> warnings;  // A form asks before it makes a change that has one.
+  uint64_t messages = 0;              // that leave their place
+  uint64_t messages_lost = 0;         // those of them that cannot come back
+  Json facts;         // what must be the same at the confirmation, for DryRun::checked
+  int64_t at_ms = 0;  // when the dry run counted, for DryRun::bounded
+  Json undo;          // {method, path, body}, with a path below /api/
+};
+
+/// The figures of the Report that the caller has confirmed.
+struct Confirmed {
+  int64_t at_ms = 0;
+  uint64_t messages = 0, messages_lost = 0;
 };
 
 struct Route;
@@ -52,6 +71,8 @@ struct Request {
   std::string host, origin, fetch_site, authorization, content_type, close_reason,
       scope_vhost;  // header fields: ..., X-Reason, X-Vhost
   std::string user_agent, cookies, peer_host;
+  std::string if_match, if_none_match, confirm;  // The last is Tarry-Confirm.
+  bool prefers_etag = false;
   bool peer_loopback = false;
   std::string via_node;       // the follower that passed the connection on, or ""
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
@@ -59,6 +80,8 @@ struct Request {
   std::string body;
   const Route* route = nullptr;  // The management API sets it before it serves the request.
   AuditNote audit;
+  Report report;
+  std::optional<Confirmed> confirmed;
   /// What the request uses up until it is answered, even if its client has left.
   std::vector<std::shared_ptr<void>> held;
 

@@ -105,6 +105,21 @@ struct Audit {
   enum class Intent : uint8_t { usual, with_body, none } intent = Intent::usual;
 };
 
+/// Names what a route changes, for its dry run and its result.
+struct Words {
+  /// Such as "the queue {name}", with the names of the path. The vhost follows by itself.
+  std::string_view what = "";
+  /// Such as "pause" and "Paused". Without them, the verb is create, change or delete.
+  const char *verb = nullptr, *past = nullptr;
+};
+
+/// Says who makes the dry run of a route that has Words.
+enum class DryRun : uint8_t {
+  described,  // The handler does not run. The Words and the stored value say all.
+  checked,    // The handler fills in the Report, and does so again before a confirmed change.
+  bounded,    // The handler fills in the Report, and keeps a change within Request::confirmed.
+};
+
 /// All that the router, the OpenAPI document and the auditor know of a route.
 struct Route {
   Method method;
@@ -122,6 +137,9 @@ struct Route {
   bool is_strict = false, is_large = false;
   const char* media_types = "";
   Audit audit{};
+  Words words{};
+  DryRun dry_run = DryRun::described;
+  bool is_undone_by_put = false;
 };
 
 /// Fills in the route that was added last. It is valid until the router gets another one.
@@ -144,6 +162,15 @@ class Row {
   Row produces(const char* media_types) { return set(&Route::media_types, media_types); }
   Row audit(const Audit& words) { return set(&Route::audit, words); }
   Row unaudited() { return audit({nullptr}); }
+  /// Names the stored value of a route that is not audited.
+  Row shown_by(std::string_view get, std::string_view fields) {
+    return audit({nullptr, nullptr, "", get, "", fields});
+  }
+  /// Gives the route a dry run and a confirmation (api/changes.h).
+  Row says(const Words& words) { return set(&Route::words, words); }
+  Row dry_run(DryRun kind) { return set(&Route::dry_run, kind); }
+  /// The PUT of the stored value brings back all that this DELETE takes.
+  Row undone_by_put() { return set(&Route::is_undone_by_put, true); }
   /// Adds a copy of the route with another path. Further calls change only the copy.
   Row also(std::string_view pattern);
 

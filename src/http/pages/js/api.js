@@ -6,11 +6,12 @@ import { keep, store } from './lib.js';
 import { RETRY_MS, log_in_silently, log_out_at_provider, offer, read_offer, session_began } from './provider.js';
 import { query_text } from './route.js';
 
-/** What went wrong, in the API's own words. status 0: no answer came. */
+/** What went wrong, in the API's own words. status 0: no answer came. `kind` is the API's short name for it. */
 export class ApiError extends Error {
-  constructor(status, reason) {
+  constructor(status, reason, kind = '') {
     super(reason);
     this.status = status;
+    this.kind = kind;
   }
 }
 
@@ -34,8 +35,8 @@ export const farewell = store('');
 /** When the broker last answered, and whether the last call got an answer at all. */
 export const reach = store({ ok: true, at: 0 });
 
-/** What the latest change has taken from queues. */
-export const lost_settings = store(null);
+/** Counts the changes that this tab has made, so that all that is shown is read again. */
+export const changes = store(0);
 
 /** path`queues/${vhost}/${name}`: each value becomes one segment, whatever it holds. */
 export function path(texts, ...values) {
@@ -51,71 +52,37 @@ export function vhost_header(vhost) {
 /** `path` with the parameters that are neither undefined nor "" nor false. */
 export const query = (base, parameters) => base + query_text(parameters);
 
-async function reason_of(response) {
-  const text = await response.text();
-  try {
-    const body = JSON.parse(text);
-    return body.reason || body.error || `error ${response.status}`;
-  } catch {
-    return response.status === 404 ? 'not found' : `error ${response.status} ${response.statusText}`.trim();
-  }
+async function error_of(response) {
+  const body = await response.json().catch(() => null);
+  return new ApiError(response.status, body?.reason || body?.error || (response.status === 404 ? 'not found' : `error ${response.status} ${response.statusText}`.trim()), body?.error);
+}
+
+function no_answer(error) {
+  if (error?.name === 'AbortError') throw error;
+  reach.write({ ...reach.read(), ok: false });
+  throw new ApiError(0, 'The broker is not responding.');
 }
 
 /** A look that takes longer has no answer: a broker that stands still, or a network that swallows all, must not go unseen. */
 const PATIENCE_MS = 15000;
 
-/** An AbortSignal of a call: the caller's, and the end of patience (0: none). `over` tells which it was. */
-function limit(signal, patience_ms) {
-  const controller = new AbortController();
-  const out = { signal: controller.signal, over: false, done: () => {} };
-  const timer = patience_ms > 0 ? setTimeout(() => { out.over = true; controller.abort(); }, patience_ms) : 0;
-  const abort = () => controller.abort();
-  if (signal?.aborted) abort();
-  signal?.addEventListener('abort', abort);
-  out.done = () => {
-    clearTimeout(timer);
-    signal?.removeEventListener('abort', abort);
-  };
-  return out;
-}
-
-export async function call(method, target, body, { patience_ms = method === 'GET' ? PATIENCE_MS : 0, signal, ...more } = {}) {
-  const limited = limit(signal, patience_ms);
-  try {
-    return await answer_of(method, target, body, { ...more, signal: limited.signal });
-  } catch (error) {
-    if (!limited.over || error instanceof ApiError) throw error;
-    reach.write({ ...reach.read(), ok: false });
-    throw new ApiError(0, 'The broker is not responding.');
-  } finally {
-    limited.done();
-  }
-}
-
-async function answer_of(method, target, body, { signal, headers = {}, as = authorization, read }) {
+/**
+ * Only js/change.js calls this for a change. `seen` gets the response, and `read` reads it. With `exact`, every number keeps its
+ * spelling, for a value that is sent back.
+ */
+export async function call(method, target, body, { patience_ms = method === 'GET' ? PATIENCE_MS : 0, signal, headers = {}, as = authorization, read, seen, exact } = {}) {
   // A look that was due just after the log-out: the page is about to go, and its end is not awaited.
   if (!as) throw new ApiError(401, 'You are logged out.');
   // A browser removes these two from a path, however they are encoded, so the request would reach another object.
   if (/\/\.\.?(\/|$)/.test(target.split('?')[0])) throw new ApiError(400, 'A browser cannot ask for the names . and .., so use tarrymqctl.');
-  let response;
-  try {
-    response = await fetch('api/' + target, {
-      method,
-      signal,
-      credentials: as === COOKIE ? 'same-origin' : 'omit',   // omit: no cookie, no password that the browser remembers, no dialog after a 401
-      cache: 'no-store',
-      headers: {
-        Authorization: as,
-        ...(body === undefined ? {} : { 'Content-Type': 'application/json' }),
-        ...headers,
-      },
-      body: body === undefined ? undefined : typeof body === 'string' ? body : JSON.stringify(body),
-    });
-  } catch (error) {
-    if (error.name === 'AbortError') throw error;
-    reach.write({ ...reach.read(), ok: false });
-    throw new ApiError(0, 'The broker is not responding.');
-  }
+  const response = await fetch('api/' + target, {
+    method,
+    signal: AbortSignal.any([signal, patience_ms > 0 && AbortSignal.timeout(patience_ms)].filter(Boolean)),
+    credentials: as === COOKIE ? 'same-origin' : 'omit',   // omit: no cookie, no password that the browser remembers, no dialog after a 401
+    cache: 'no-store',
+    headers: { Authorization: as, ...(body === undefined ? {} : { 'Content-Type': 'application/json' }), ...headers },
+    body: body === undefined || typeof body === 'string' ? body : JSON.stringify(body),
+  }).catch(no_answer);
   reach.write({ ok: true, at: Date.now() });
   if (response.status === 401 && as === authorization && session.read()) {
     if (as === COOKIE) {
@@ -125,18 +92,19 @@ async function answer_of(method, target, body, { signal, headers = {}, as = auth
     }
     log_out('You were logged out: the user or the password has changed.');
   }
-  if (!response.ok) throw new ApiError(response.status, await reason_of(response));
-  if (response.headers.has('Tarry-Settings-Lost')) lost_settings.write({ names: response.headers.get('Tarry-Settings-Lost') });
+  if (!response.ok) throw await error_of(response);
+  seen?.(response);
   if (read) return read(response);
   if (response.status === 204) return null;
-  const text = await response.text();
+  const text = await response.text().catch(no_answer);
   if (!text) return null;
   if (!response.headers.get('Content-Type')?.startsWith('application/json')) return text;
-  // The properties of messages hold 64-bit ids and timestamps. All other answers are calculated with.
-  return text.includes('"properties":') ? parse_exactly(text) : JSON.parse(text);
+  return parse_exactly(text, exact);
 }
 
 export const get = (target, options) => call('GET', target, undefined, options);
+/** A POST that changes nothing. */
+export const look = (target, body, options) => call('POST', target, body, options);
 export const put = (target, body = {}) => call('PUT', target, body);
 export const post = (target, body = {}, options) => call('POST', target, body, options);
 export const del = (target, headers) => call('DELETE', target, undefined, { headers });

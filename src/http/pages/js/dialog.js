@@ -1,17 +1,20 @@
 // Questions, forms and short messages over the page.
-import { lost_settings } from './api.js';
 import { visible } from './format.js';
-import { html, store, useEffect, useRef, useState } from './lib.js';
+import { createContext, html, store, useEffect, useRef, useState } from './lib.js';
+import { scope } from './live.js';
 import { useStore } from './use.js';
 
 const open = store([]);       // [{id, title, view, answer}], the last on top
-const messages = store([]);   // [{id, kind, text}]
+const messages = store([]);   // [{id, kind, text, undo}]
 let next_id = 1;
 
-/** Shows `view(close)` in a dialog; the promise is what close() got, undefined after Escape. */
+/** Gives what is in a dialog the function that closes it. */
+export const InDialog = createContext(null);
+
+/** Shows `view`, or `view(close)`, in a dialog. The promise is what close() got, and undefined after Escape. */
 export function ask(title, view) {
   // The news of an earlier action would cover the dialog's buttons.
-  messages.write(messages.read().filter((m) => m.kind === 'failed'));
+  messages.write(messages.read().filter((m) => m.kind === 'failed' || m.undo));
   return new Promise((answer) => open.write([...open.read(), { id: next_id++, title, view, answer }]));
 }
 
@@ -25,16 +28,24 @@ export function confirm({ title, text, action, danger = true }) {
     </div>`).then((yes) => yes === true);
 }
 
-function say(kind, text) {
+function close_all() {
+  for (const { answer } of open.read()) answer(undefined);
+  open.write([]);
+}
+// A dialog belongs to the list that it was opened from.
+addEventListener('hashchange', close_all);
+scope.watch(close_all);
+
+/** `kind` is done, caution or failed. Only plain good news goes away by itself. */
+export function say(kind, text, undo = undefined) {
   const id = next_id++;
-  messages.write([...messages.read().slice(-3), { id, kind, text }]);
-  if (kind === 'done') setTimeout(() => dismiss(id), 6000);
+  messages.write([...messages.read().slice(-3), { id, kind, text, undo }]);
+  if (kind === 'done' && !undo) setTimeout(() => dismiss(id), 6000);
 }
 const dismiss = (id) => messages.write(messages.read().filter((m) => m.id !== id));
 
 export const done = (text) => say('done', text);
 export const failed = (text) => say('failed', text);
-lost_settings.watch(({ names }) => say('caution', `The change has taken these settings away: ${names}.`));
 
 /** Does it and tells how it ended. True: it worked. */
 export async function attempt(work, text) {
@@ -64,23 +75,25 @@ function Dialog({ id, title, view, answer, is_top }) {
   };
   useEffect(() => {
     element.current.showModal();
-    element.current.querySelector('[data-first], :is(input, select, textarea):enabled')?.focus();
+    element.current.querySelector(':is(input, select, textarea):enabled, [data-first]')?.focus();
   }, []);
   return html`
     <dialog ref=${element} aria-labelledby=${`title-${id}`} onCancel=${(e) => { e.preventDefault(); close(undefined); }}>
       <header><h2 id=${`title-${id}`}>${visible(title)}</h2>
         <button type="button" class="plain" aria-label="Close" onClick=${() => close(undefined)}>✕</button></header>
-      ${view(close)}
-      ${is_top && html`<${Messages} />`}
+      <${InDialog.Provider} value=${close}>${typeof view === 'function' ? view(close) : view}<//>
+      ${is_top && html`<${Messages} since=${id} />`}
     </dialog>`;
 }
 
-function Messages() {
-  const said = useStore(messages);
+/** An earlier offer to undo waits until the dialog has closed. */
+function Messages({ since = 0 }) {
+  const said = useStore(messages).filter((m) => m.id > since || m.kind === 'failed');
   return html`
     <div class="messages" role="status" aria-live="polite">
       ${said.map((m) => html`
         <div key=${m.id} class="message ${m.kind}"><span>${visible(m.text)}</span>
+          ${m.undo && html`<button type="button" class="small" onClick=${async () => await m.undo() && dismiss(m.id)}>Undo</button>`}
           <button type="button" class="plain" aria-label="Dismiss" onClick=${() => dismiss(m.id)}>✕</button></div>`)}
     </div>`;
 }
@@ -89,8 +102,7 @@ function Messages() {
 export function Dialogs() {
   const now = useStore(open);
   useEffect(() => () => {   // after a log-out whoever comes next is asked nothing that the one before began
-    for (const { answer } of open.read()) answer(undefined);
-    open.write([]);
+    close_all();
     messages.write([]);
   }, []);
   return html`
@@ -98,25 +110,22 @@ export function Dialogs() {
     ${now.length === 0 && html`<${Messages} />`}`;
 }
 
-/** A form in a dialog. It stays open if `send()` returns false, or if it throws, in which case it shows the message. */
-export function Form({ close, action, cancel = 'Cancel', danger = false, ready = true, send, children }) {
+/** A form in a dialog. It stays open if `send()` returns false, or if it throws, in which case it shows the message.
+ *  Whenever `scrolls` rises, its end is brought into view. */
+export function Form({ close, action, cancel = 'Cancel', danger = false, ready = true, send, scrolls = 0, children }) {
   const [error, set_error] = useState(null);
   const [busy, set_busy] = useState(false);
   const form = useRef(null);
   useEffect(() => {   // A long form has its message below the visible part.
-    if (error) form.current.querySelector(':scope > .problem:last-of-type').scrollIntoView({ block: 'center' });
-  }, [error]);
-  const was_busy = useRef(false);
-  useEffect(() => {   // The button loses the focus while it is disabled.
-    if (was_busy.current && !busy && document.activeElement === document.body) form.current.querySelector(':scope > .buttons > :last-child').focus();
-    was_busy.current = busy;
-  }, [busy]);
+    if (error || scrolls > 0) form.current.querySelector(':scope > .buttons').previousElementSibling.scrollIntoView({ block: 'nearest' });
+  }, [error, scrolls]);
   async function submit(event) {
     event.preventDefault();
+    if (busy || !ready) return undefined;
     set_busy(true);
     try {
       const result = await send();
-      if (result !== false) return close(result ?? true);
+      if (result !== false) return close(result === undefined ? true : result);
       set_error(null);
     } catch (problem) {
       set_error(problem);
@@ -128,8 +137,8 @@ export function Form({ close, action, cancel = 'Cancel', danger = false, ready =
       ${children}
       ${error && html`<p class="problem" role="alert">${visible(error.message)}</p>`}
       <div class="buttons">
-        <button type="button" onClick=${() => close(undefined)}>${cancel}</button>
-        <button class=${danger ? 'danger' : 'primary'} disabled=${busy || !ready}>${action}</button>
+        <button type="button" onClick=${() => close(undefined)} data-first>${cancel}</button>
+        <button class=${danger ? 'danger' : 'primary'} aria-disabled=${busy || !ready}>${action}</button>
       </div>
     </form>`;
 }

@@ -1,5 +1,8 @@
 // Fields of forms. A form's values are one object; useForm gives it and what a field needs.
-import { html, useRef, useState } from './lib.js';
+import { parse_exactly } from './format.js';
+import { html, useEffect, useRef, useState } from './lib.js';
+import { own_vhost, vhosts } from './live.js';
+import { useStore } from './use.js';
 
 export function useForm(initial) {
   const [values, set] = useState(initial);
@@ -16,11 +19,19 @@ export function Field({ label, hint, children }) {
     ${hint && html`<span class="hint">${hint}</span>`}</div>`;
 }
 
-export const Text = ({ label, hint, value, onChange, ...more }) => html`
-  <${Field} label=${label} hint=${hint}>
-    ${(id) => html`<input id=${id} value=${value} onInput=${(e) => onChange(e.target.value)} autocomplete="off"
-        spellcheck=${false} ...${more} />`}
-  <//>`;
+/** With `is_name`, the value has no spaces at its ends, although the field shows them while one types. */
+export function Text({ label, hint, value, onChange, is_name = false, ...more }) {
+  const [typed, type] = useState(value);
+  const input = ({ target }) => {
+    type(target.value);
+    onChange(is_name ? target.value.trim() : target.value);
+  };
+  return html`
+    <${Field} label=${label} hint=${hint}>
+      ${(id) => html`<input id=${id} value=${is_name && typed.trim() === value ? typed : value} onInput=${input} autocomplete="off" autocapitalize="off"
+          spellcheck=${false} ...${more} />`}
+    <//>`;
+}
 
 export const Area = ({ label, hint, value, onChange, ...more }) => html`
   <${Field} label=${label} hint=${hint}>
@@ -36,6 +47,14 @@ export const Choice = ({ label, hint, value, onChange, options, ...more }) => ht
       </select>`}
   <//>`;
 
+/** A form starts with own_vhost(), which the list may correct when it has arrived. */
+export function Vhost({ value, onChange, disabled = false }) {
+  const names = useStore(vhosts).map((v) => v.name);
+  const is_known = names.includes(value);
+  useEffect(() => { if (!disabled && !is_known && names.length > 0) onChange(own_vhost()); }, [is_known, names.length]);
+  return html`<${Choice} label="Vhost" value=${value} onChange=${onChange} disabled=${disabled} options=${(is_known ? names : [value]).map((name) => [name, name])} />`;
+}
+
 export const Check = ({ label, value, onChange, hint }) => html`
   <label class="check"><input type="checkbox" checked=${value} onChange=${(e) => onChange(e.target.checked)} />
     <span>${label}${hint && html` <span class="hint">${hint}</span>`}</span></label>`;
@@ -45,8 +64,7 @@ export const rows_of = (object) => Object.entries(object ?? {}).map(([key, value
   ({ key, kept: value, value: typeof value === 'string' ? value : JSON.stringify(value), kind: typeof value === 'string' ? 'text' : 'auto' }));
 
 /**
- * The object that the rows say. A value of kind auto is JSON if it is JSON, else text: 500 is a number, true is true,
- * ["a"] a list. Throws an Error that names the row.
+ * The object that the rows say. Throws an Error that names the row.
  */
 export function object_of(rows) {
   const out = new Map();
@@ -55,17 +73,25 @@ export function object_of(rows) {
     if (name === '' && value.trim() === '') continue;
     if (name === '') throw new Error(`The value "${value}" has no name.`);
     if (out.has(name)) throw new Error(`"${name}" appears twice.`);
-    out.set(name, kept ?? (kind === 'text' ? value : from_text(value)));
+    out.set(name, kept !== undefined ? kept : (kind === 'text' ? value : exact(value)));
   }
   return Object.fromEntries(out);
 }
 
-function from_text(value) {
+/**
+ * Returns the number, boolean, list or table that the text spells in JSON, or else the text. A number counts only if the broker
+ * keeps it digit for digit, so 1.10, 12e45678 and an integer beyond 64 bits stay text.
+ */
+export function exact(text) {
+  let value;
   try {
-    return JSON.parse(value);
+    value = parse_exactly(text, true);
   } catch {
-    return value;
+    return text;
   }
+  if (!JSON.isRawJSON(value)) return typeof value === 'string' ? text : value;
+  const digits = value.rawJSON;
+  return /^-?\d{1,15}\.0$/.test(digits) || (/^-?[1-9]\d*$/.test(digits) && BigInt.asIntN(64, BigInt(digits)) === BigInt(digits)) ? value : text;
 }
 
 /** Rows of key and value. `known`: {key: what it is for}, offered while one types. */
@@ -90,7 +116,7 @@ export function Pairs({ label, rows, onChange, known = {}, hint }) {
           ${known[row.key] && html`<span class="hint">${known[row.key]}</span>`}
         </div>`)}
       <button type="button" onClick=${() => onChange([...rows, { key: '', value: '', kind: 'auto' }])}>Add a row</button>
-      ${rows.length > 0 && html` <span class="hint">With auto, 500 is a number, true is a boolean, ["a"] is a list, and anything else is text.</span>`}
+      ${rows.length > 0 && html` <span class="hint">With auto, 500 is a number, true is a boolean, ["a"] is a list, and anything else is text, such as 1.10 or 007.</span>`}
       ${hint && html` <span class="hint">${hint}</span>`}
       <datalist id=${id}>${Object.entries(known).map(([key, text]) => html`<option key=${key} value=${key}>${text}</option>`)}</datalist>
     </fieldset>`;

@@ -109,7 +109,7 @@ export const utc = (at) => (known(at) && at !== 0 ? new Date(at).toISOString().r
 
 /** Like JSON.parse, but an integer above 2^53 becomes an object that value_text and JSON.stringify write digit for digit.
  *  With `all`, so does any number that JavaScript would spell differently. */
-export const parse_exactly = (text, all = false) => JSON.parse(text, (_, value, context) => (
+export const parse_exactly = (text, all = false) => JSON.parse(text, !all && !/[^\d.]\d{16}/.test(' ' + text) ? undefined : (_, value, context) => (
   typeof value === 'number' && context && (all ? context.source !== String(value) : !Number.isSafeInteger(value) && /^-?\d+$/.test(context.source))
     ? JSON.rawJSON(context.source) : value));
 

@@ -4,8 +4,9 @@ import { Dialogs, ask, failed } from './dialog.js';
 import { clock, failures_in, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
-import { latest, refresh, scope, useLive } from './live.js';
+import { latest, refresh, scope, useLive, vhosts } from './live.js';
 import { account_mark } from './parts.js';
+import { skip_to_content } from './place.js';
 import { link, route } from './route.js';
 import { choice } from './theme_switch.js';
 import { useNarrow, useStore } from './use.js';
@@ -82,13 +83,17 @@ function Menu({ here, folded, counts }) {
     </nav>`;
 }
 
+function useVhostList() {
+  const { data } = useLive('vhosts?columns=name,has_permissions', { least_s: 30 });
+  useEffect(() => {
+    vhosts.write(data ?? []);
+    if (data && !data.some((v) => v.name === scope.read())) scope.write('');   // It was deleted, or is another user's.
+  }, [data]);
+}
+
 function VhostChoice() {
   const chosen = useStore(scope);
-  const live = useLive('vhosts?columns=name', { every: false });
-  const names = (live.data ?? []).map((v) => v.name);
-  useEffect(() => {   // it was deleted, or is another user's
-    if (live.data && chosen && !names.includes(chosen)) scope.write('');
-  }, [live.data]);
+  const names = useStore(vhosts).map((v) => v.name);
   if (names.length < 2 && !chosen) return null;
   return html`<select aria-label="Virtual host" title="Virtual host" value=${chosen} onChange=${(e) => scope.write(e.target.value)}>
       <option value="" selected=${chosen === ''}>all vhosts</option>
@@ -173,20 +178,21 @@ export function Layout({ children }) {
   const { data } = useLive('overview?columns=disk_alarm,memory_alarm,read_alarm,login_warning,object_totals', { headers: vhost_header(vhost) });
   const counts = useCounts(vhost, data?.object_totals);
   useKeys();
+  useVhostList();
   useEffect(() => {
     const undone = take_undone();
     if (undone) failed(undone);
   }, []);
   useEffect(() => unfold(false), [parts.join('/')]);
   return html`
-    <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); document.getElementById('main').focus(); }}>Skip to content</a>
+    <a class="skip" href="#main" onClick=${(e) => { e.preventDefault(); skip_to_content(); }}>Skip to content</a>
     <header class="top">
       ${narrow && html`<button aria-label="Menu" aria-expanded=${unfolded} aria-controls="menu" data-count=${counts[''] || undefined}
         onClick=${() => unfold(!unfolded)}><${Icon} name="menu" /></button>`}
       <a class="brand" href="#/"><${Logo} />TarryMQ</a>
       <${SearchBox} />
       <span class="settings">
-        ${(!narrow || unfolded || vhost !== '') && html`<${VhostChoice} key=${who.name} />`}
+        ${(!narrow || unfolded || vhost !== '') && html`<${VhostChoice} />`}
         ${(!narrow || unfolded) && html`<${RefreshChoice} /><${ThemeChoice} />
           <button onClick=${help} aria-label="Keyboard shortcuts" title="Keyboard shortcuts (?)">?</button>
           <span class="who"><span class="name" title=${`tags: ${who.tags.join(', ')}`}>${visible(who.name)}</span>${account_mark(who)}

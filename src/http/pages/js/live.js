@@ -1,5 +1,5 @@
 // What is shown follows the broker: a path is read again every few seconds while it is shown and the tab is looked at.
-import { get } from './api.js';
+import { changes, get } from './api.js';
 import { keep, store, useCallback, useEffect, useRef, useState } from './lib.js';
 import { useStore } from './use.js';
 
@@ -12,6 +12,14 @@ refresh.watch((seconds) => keep.set(localStorage, 'refresh', String(seconds)));
 export const scope = store(keep.get(sessionStorage, 'vhost') ?? '');
 scope.watch((vhost) => keep.set(sessionStorage, 'vhost', vhost));
 
+/** The vhosts that the user may see, as {name, has_permissions}. */
+export const vhosts = store([]);
+/** The vhost in which a form starts: the chosen one, or else one in which the user has permissions. */
+export function own_vhost() {
+  const own = vhosts.read().filter((v) => v.has_permissions).map((v) => v.name);
+  return scope.read() || (own.includes('/') ? '/' : own[0] ?? vhosts.read()[0]?.name ?? '/');
+}
+
 /** The latest answers of these paths, whichever page has asked, so that the menu agrees with the page. */
 export const latest = { attention: store(null), failures: store(null) };
 
@@ -22,10 +30,11 @@ const PAUSE_MAX_MS = 15000;
 /**
  * {data, error, at, path, busy, again()} of a GET; `path` null: nothing is read. While a new path is on its way the old data
  * stays, and after an error too: `error` tells that it is old. `busy` is true until a new path or again() has its answer. With
- * every: false it is read once, and `least_s` is the shortest pause.
+ * every: false it is read only once and after each change, and `least_s` is the shortest pause.
  */
 export function useLive(path, { every = true, least_s = 0, headers = {}, patience_ms = undefined } = {}) {
   const seconds = useStore(refresh);
+  const changed = useStore(changes);
   const [state, set] = useState({ data: null, error: null, at: 0, path: null });
   const [asked, ask] = useState(0);
   const extra = useRef(headers);
@@ -62,7 +71,7 @@ export function useLive(path, { every = true, least_s = 0, headers = {}, patienc
       clearTimeout(timer);
       controller.abort();
     };
-  }, [path, extra_text, every, seconds, asked]);
+  }, [path, extra_text, every, seconds, asked, changed]);
 
   const again = useCallback(() => ask((n) => n + 1), []);
   return { ...state, busy: path !== null && (state.path !== path || state.asked !== asked), again };

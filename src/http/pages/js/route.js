@@ -36,7 +36,7 @@ export function search_for(changes, replace = false) {
   const next = link(here.parts, { ...here.search, ...changes });
   if (next === location.hash) return;
   if (replace) {
-    history.replaceState(null, '', next);
+    history.replaceState(history.state, '', next);
     route.write(parse());
   } else {
     location.hash = next;

@@ -90,7 +90,7 @@ function Filter({ search, change, what }) {
   useEffect(() => {
     if (settled === sent.current) return;
     sent.current = settled;
-    change({ name: settled, page: '' });
+    change({ name: settled, page: '' }, true);
   }, [settled]);
   useEffect(() => {   // back and forward change it from outside
     if ((search.name ?? '') !== sent.current) {
@@ -123,9 +123,9 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers });
   if (live_out) live_out.again = live.again;
   useEffect(() => {   // what was on this page is gone
-    if (live.error instanceof ApiError && live.error.message.startsWith('page out of range')) change({ page: '' });
+    if (live.error instanceof ApiError && live.error.message.startsWith('page out of range')) change({ page: '' }, true);
   }, [live.error]);
-  const change = (changes) => search_for(changes, true);
+  const change = search_for;
   const on_sort = (by, down) => change({ sort: by, desc: down ? '1' : '', page: '' });
   const sortable = [...orders, ...columns.filter((c) => c.sort)];
 

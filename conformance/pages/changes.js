@@ -1,0 +1,3 @@
+// What all changes on the pages share.
+'use strict';
+module.exports = { checks: [] };

@@ -1,0 +1,32 @@
+#pragma once
+
+#include <functional>
+#include <optional>
+
+#include "http/server/router.h"
+#include "http/server/worker_pool.h"
+
+namespace tarry::http {
+
+/// What the GET of a route's `Audit::shown_by` says of the object that the route changes.
+struct ShownValue {
+  /// It is null if there is no such object, and absent if the answer does not tell.
+  std::optional<Json> value;
+  int status = 0;  // of the GET, or 0 if the route has none
+};
+
+/// Reads these values with the caller's rights. Any thread may use it.
+class ShownValues {
+ public:
+  explicit ShownValues(const Router& router) : router_(router) {}
+
+  /// `then` runs on any thread. The request has the captures of `route`.
+  void read(const Route& route, const Request& request, std::function<void(ShownValue)> then);
+  void stop() { reader_.stop(); }
+
+ private:
+  const Router& router_;
+  WorkerPool reader_{1};  // With a thread of its own, a change waits for nobody's listing.
+};
+
+}  // namespace tarry::http
