@@ -29,6 +29,19 @@ async function assets_from(context, folder) {
   });
 }
 
+/** The changes that any page has sent without the token of a dry run. run.js fails the check in which one appears. */
+const unconfirmed = [];
+
+/** These two POSTs only read. */
+function only_looks(request) {
+  const { pathname } = new URL(request.url());
+  return request.method() === 'POST' && /\/api\/queues\/[^/]+\/[^/]+\/(stream|get)$/.test(pathname)
+    && (pathname.endsWith('/stream') || request.postDataJSON().ackmode === 'ack_requeue_true');
+}
+
+/** Tells whether a request would change something in the broker. */
+const is_change = (request) => request.method() !== 'GET' && /\/api\/(?!dry-run\/)/.test(request.url()) && !only_looks(request);
+
 /**
  * A page in a context of its own. `troubles` collects what must not be: errors of scripts, of the policy (CSP), requests
  * to elsewhere, unexpected answers. {size: 'wide'|'narrow', scheme: 'light'|'dark', provider: the address of a
@@ -46,6 +59,9 @@ async function open(browser, base, { size = 'wide', scheme = 'light', expect_sta
   });
   page.on('request', (request) => {
     if (![base + '/', provider + '/', 'blob:'].some((allowed) => request.url().startsWith(allowed))) troubles.push(`a request to elsewhere: ${request.url()}`);
+  });
+  context.on('request', (request) => {
+    if (is_change(request) && !request.headers()['tarry-confirm']) unconfirmed.push(`${request.method()} ${request.url()}`);
   });
   page.on('response', (response) => {
     if (response.status() >= 400 && !expect_status(response)) troubles.push(`${response.status()} ${response.request().method()} ${response.url()}`);
@@ -84,4 +100,4 @@ async function log_in(page, base, user = 'guest', password = 'guest') {
   await drawn(page);
 }
 
-module.exports = { SIZES, drawn, log_in, open, reached, start, visit };
+module.exports = { SIZES, drawn, is_change, log_in, open, reached, start, unconfirmed, visit };

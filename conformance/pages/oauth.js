@@ -1,7 +1,6 @@
 // The login at a provider. The checks share the provider, a broker with a public client, and one with a confidential client
 // that a proxy serves under /mq.
 'use strict';
-const { spawn } = require('child_process');
 const { once } = require('events');
 const fs = require('fs');
 const http = require('http');
@@ -11,6 +10,7 @@ const { Broker, free_port } = require('./broker.js');
 const { drawn, open, reached, visit } = require('./browser.js');
 const { MARKUP, button, fill, row, submit } = require('./links.js');
 const { shoot, too_wide, violations } = require('./looks.js');
+const { start_cluster } = require('./nodes.js');
 const { SECRET, serve, start_provider } = require('./provider.js');
 const { Api, until } = require('./seed.js');
 const { equal, expect, none } = require('./walks.js');
@@ -352,22 +352,7 @@ check('two tabs share a session and outlast a restart, and a log-out ends both f
 
 check('a login works through a follower, and nobody types after two changes of the leader', async (world) => {
   const { flags, folder, kept, node_ports } = world;
-  const [clients, peers] = [`http://127.0.0.1:${await free_port()}`, `http://127.0.0.1:${await free_port()}`];
-  const etcd = spawn('etcd', ['--data-dir', path.join(folder, 'etcd'), '--initial-cluster', `default=${peers}`, '--listen-client-urls', clients,
-    '--advertise-client-urls', clients, '--listen-peer-urls', peers, '--initial-advertise-peer-urls', peers], { stdio: 'ignore' });
-  await once(etcd, 'spawn');
-  kept({ end: () => etcd.kill('SIGKILL') && once(etcd, 'exit') });
-  await until('etcd', () => fetch(clients + '/health').then((r) => r.ok, () => false));
-  const secret_file = path.join(folder, 'cluster-secret');
-  fs.writeFileSync(secret_file, 's'.repeat(32), { mode: 0o600 });
-  const nodes = [];
-  const in_sync = () => until('all nodes in sync', () => new Api(nodes.at(-1).base).call('GET', 'cluster')
-    .then((status) => status.members.filter((m) => m.in_sync && (m.connected || m.role === 'leader')).length === nodes.length && status.leader, () => false));
-  for (const port of node_ports) {
-    nodes.push(kept(await Broker.make([...flags('public', ...node_ports.map(at)), '--etcd-endpoints', clients, '--cluster-secret-file', secret_file,
-      '--cluster-node', `mq${nodes.length}`, '--cluster-bind', `127.0.0.1:${await free_port()}`], port)));
-    equal(await in_sync(), 'mq0', 'the leader');
-  }
+  const { nodes, in_sync } = await start_cluster(folder, node_ports, flags('public', ...node_ports.map(at)), kept);
   const { page, prompts, troubles } = await logged_in({ ...world, base: at(node_ports[1]) }, 'operator', 'exchanges/%2F/amq.topic');
   await comes_back(page, () => nodes[0].stop('SIGKILL'));
   await nodes[0].start();
