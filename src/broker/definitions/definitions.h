@@ -19,6 +19,7 @@
 namespace tarry {
 
 struct Core;
+struct ImportPreview;
 struct Management;
 
 /// An object of a definitions file. The import's report calls it `label`, as in "queue 'q' in vhost
@@ -87,6 +88,8 @@ struct Definitions {
   /// The first lines of the report. They name what could not be read.
   std::vector<std::string> notes;
   bool replaces_protected_users = false;  // Only the import at the start may do that.
+  /// If it is set, the import waits for the messages that its policies remove, and counts them.
+  std::function<void(uint64_t)> tell_removed;
 };
 
 /// Adds the objects of a file to `out`. With a `vhost`, they all go into that one. Each label and
@@ -98,10 +101,10 @@ Result<void, std::string> parse_definitions(std::string_view text, const std::st
 /// patterns on the calling thread, which should not be a shard. The import uses up `definitions`.
 void apply_definitions(Core& core, const Management& management,
                        std::shared_ptr<Definitions> definitions, Answer<ImportReport> answer);
-/// Returns as JSON what that would report and change. The calling thread does all the work, and
+/// Returns what that would report and change. The calling thread does all the work, and
 /// must not be a shard.
-Result<std::string, PeerError> dry_run_definitions(const Core& core,
-                                                   std::shared_ptr<Definitions> definitions);
+Result<ImportPreview, PeerError> dry_run_definitions(const Core& core,
+                                                     std::shared_ptr<Definitions> definitions);
 /// Returns the definitions of a vhost, or of the whole broker if `vhost_name` is "".
 Result<std::string, PeerError> export_definitions(const Core& core, const Management& broker,
                                                   const std::string& vhost_name);

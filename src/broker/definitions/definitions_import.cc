@@ -149,7 +149,8 @@ class Import : public std::enable_shared_from_this<Import> {
       const std::string what = !has_policies              ? "retry rules"
                                : change.rules.put.empty() ? "policies"
                                                           : "policies and retry rules";
-      for (const auto& [settings, queues] : losses_of(core_, vhost, change)) {
+      add_preview(core_, vhost, change, false, preview_);
+      for (const auto& [settings, queues] : std::exchange(preview_.losses, {})) {
         note("vhost '" + vhost + "': the file's " + what + " take " + settings + " from queue '" +
              *queues.names.begin() + "'" +
              (queues.count > 1 ? " and " + std::to_string(queues.count - 1) + " more" : ""));
@@ -264,8 +265,17 @@ class Import : public std::enable_shared_from_this<Import> {
         ++stage_;
     }
     for (std::string& line : remains_.lines()) note(std::move(line));
-    core_.when_durable([self = shared_from_this()] { self->answer_(std::move(self->report_)); });
+    core_.when_durable([self = shared_from_this()] { self->count_and_answer(); });
     return true;
+  }
+
+  void count_and_answer() {
+    const auto removals = std::move(preview_.risks.removals);
+    if (!removals || !all_->tell_removed) return answer_(std::move(report_));
+    removals->then([self = shared_from_this()](uint64_t count) {
+      self->all_->tell_removed(count);
+      self->answer_(std::move(self->report_));
+    });
   }
 
   void note(std::string line) { report_.skipped.push_back(std::move(line)); }
@@ -488,6 +498,7 @@ class Import : public std::enable_shared_from_this<Import> {
   const std::shared_ptr<Definitions> all_;
   Answer<ImportReport> answer_;
   ImportReport report_;
+  SettingsPreview preview_;
   PreparedRules<Policy> policies_, operator_policies_;
   PreparedRules<RetryRule> retry_rules_;
   std::map<std::string, NewRules> rules_;  // by vhost

@@ -4,14 +4,17 @@
 #include <nlohmann/json.hpp>
 
 #include "broker/auth/passwords.h"
+#include "broker/definitions/risks.h"
 #include "broker/definitions/sandbox.h"
 #include "broker/moves/trashes.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/retry_info.h"
 #include "broker/registry/registry_reader.h"
 #include "broker/wording.h"
+#include "tarrymq/broker/definition_words.h"
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/broker/management/definitions.h"
 #include "tarrymq/broker/management/users.h"
 
 namespace tarry {
@@ -76,7 +79,15 @@ json without_secret(const json& identity, const std::string& key, const json& va
 
 using ObjectTexts = std::map<std::string, std::string>;  // the other fields by the identity
 
-void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ListText list) {
+void add_to_summary(const json& change, ImportPreview& out) {
+  auto& changes = (change["before"].is_null() ? out.created : out.replaced)[change["section"]];
+  if (++changes.count <= ImportPreview::Changes::kShownMax)
+    changes.shown.push_back(definition_words::change(change));
+  out.digest += stable_hash(json_text(change));
+}
+
+void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ImportPreview& out) {
+  ListText list(out.json);
   each_object(sandbox, [&](json change, const json& after) {
     const auto found = earlier.find(json_text(change));
     const bool is_new = found == earlier.end();
@@ -95,6 +106,7 @@ void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ListText l
     change["before"] = is_new ? json() : std::move(from);
     change["after"] = std::move(to);
     list.add(change);
+    add_to_summary(change, out);
   });
   list.end();
 }
@@ -144,9 +156,9 @@ json settings_json(const QueueSettings& settings) {
 }
 
 /// The fields that a listing of queues has too mean the same as there.
-json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueEntry& entry) {
+json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueEntry& entry,
+                      const Resolved& resolved) {
   const QueueIdentity& identity = entry.identity();
-  const Resolved resolved = registry.resolve(identity, entry);
   const QueueSettings& settings = resolved.settings;
   json out = json::object();
   const auto put_name = [&out](const char* key, std::string_view name) {
@@ -172,53 +184,11 @@ json queue_state_json(const Registry& registry, const Vhost& vhost, const QueueE
   return out;
 }
 
-/// Returns a sentence for each way in which a queue can lose messages that it keeps now.
-std::vector<std::string> risks_between(const json& before, const json& after) {
-  std::vector<std::string> risks;
-  const auto add = [&risks](const std::string& key, const json& from, const json& to) {
-    const auto shown = [](const json& one) { return one.is_null() ? "none" : json_text(one); };
-    risks.push_back(key + " would be " + shown(to) + " instead of " + shown(from) +
-                    (key == "message-ttl" ? " for later messages" : ""));
-  };
-  const auto add_if_lower = [&](const char* table, const char* key) {
-    const json &from = field_of(field_of(before, table), key),
-               &to = field_of(field_of(after, table), key);
-    const bool is_limit =
-        !to.is_null() && (to < kEndlessLimit || key != std::string_view("delivery-limit"));
-    if (is_limit && (from.is_null() || to < from)) add(key, from, to);
-  };
-  const json &old = field_of(before, "settings"), &next = field_of(after, "settings");
-  const auto add_if_changed = [&](const char* key, bool matters) {
-    const bool is_risk = matters && field_of(old, key) != field_of(next, key);
-    if (is_risk) add(key, field_of(old, key), field_of(next, key));
-    return is_risk;
-  };
-  for (const char* key : {"message-ttl", "expires", "max-length", "max-length-bytes", "max-age"})
-    add_if_lower("settings", key);
-  // Whoever adds retries together with a place for the rest loses nothing by their end.
-  if (field_of(after, "retry_enabled") != true || !next.contains("dead-letter-exchange")) {
-    add_if_lower("settings", "delivery-limit");
-    add_if_lower("retry", "max_age");
-  }
-  add_if_changed("overflow", old.contains("overflow") && field_of(next, "overflow") == "drop-head");
-  const bool had_route = old.contains("dead-letter-exchange");
-  if (!add_if_changed("dead-letter-exchange", had_route)) {
-    add_if_changed("dead-letter-routing-key", had_route);
-    add_if_changed("dead-letter-strategy",
-                   field_of(old, "dead-letter-strategy") == "at-least-once");
-  }
-  // It would no longer store every message, nor keep what is removed in its trash.
-  if (field_of(before, "keeps_jobs") == true && field_of(after, "keeps_jobs") != true)
-    add("keeps_jobs", true, false);
-  return risks;
-}
-
 /// A new queue takes over the trash that a deleted one of its name has left.
-json holdings_json(const Core& real, const QueueIdentity& queue) {
+json holdings_json(const Core& real, const QueueIdentity& queue, const QueueEntry* entry) {
   QueueNumbers numbers;
   uint64_t in_trash = 0;
-  RegistryReader reader(real);
-  if (const auto entry = real.registry.find_queue(queue.vhost, queue.name)) {
+  if (entry != nullptr) {
     numbers = entry->handle->figures().read();
     in_trash = numbers[Figure::trash_messages] + numbers[Figure::trash_discarded] +
                numbers[Figure::trash_pending];
@@ -235,32 +205,47 @@ json holdings_json(const Core& real, const QueueIdentity& queue) {
           {"trash", in_trash}};
 }
 
-void each_queue_state(const Sandbox& sandbox,
-                      const std::function<void(const QueueEntry&, json)>& visit) {
+struct QueueState {
+  std::string text;  // of its JSON
+  QueueSettings settings;
+};
+
+void each_queue_state(
+    const Sandbox& sandbox,
+    const std::function<void(const Vhost&, const QueueEntry&, QueueState)>& visit) {
   const Registry& registry = sandbox.core().registry;
   for (const auto& [vhost_name, vhost] : *registry.vhosts) {
     for (const auto& [name, entry] : vhost->queues_by_name) {
-      if (entry->identity().type != QueueType::holding)
-        visit(*entry, queue_state_json(registry, *vhost, *entry));
+      if (entry->identity().type == QueueType::holding) continue;
+      const Resolved resolved = registry.resolve(entry->identity(), *entry);
+      visit(*vhost, *entry,
+            {json_text(queue_state_json(registry, *vhost, *entry, resolved)), resolved.settings});
     }
   }
 }
 
-using QueueTexts = std::map<const QueueEntry*, std::string>;  // An import deletes no entry.
+using QueueStates = std::map<const QueueEntry*, QueueState>;  // An import deletes no entry.
 
-void list_queues_affected(const Core& real, const Sandbox& sandbox, const QueueTexts& earlier,
-                          ListText list) {
-  each_queue_state(sandbox, [&](const QueueEntry& entry, json after) {
-    const auto found = earlier.find(&entry);
-    const bool is_new = found == earlier.end();
-    if (!is_new && found->second == json_text(after)) return;
+void list_queues_affected(const Core& real, const Sandbox& sandbox, const QueueStates& earlier,
+                          ImportPreview& out) {
+  ListText list(out.json);
+  each_queue_state(sandbox, [&](const Vhost& vhost, const QueueEntry& entry, const auto& after) {
+    const QueueState* before = find_in(earlier, &entry);
+    if (before && before->text == after.text) return;
+    const QueueIdentity& identity = entry.identity();
     json row = json::object();
-    row["vhost"] = entry.identity().vhost;
-    row["name"] = entry.identity().name;
-    row["holds"] = holdings_json(real, entry.identity());
-    row["before"] = is_new ? json() : json::parse(found->second, nullptr, false);
-    row["risks"] = is_new ? std::vector<std::string>() : risks_between(row["before"], after);
-    row["after"] = std::move(after);
+    row["vhost"] = identity.vhost;
+    row["name"] = identity.name;
+    row["before"] = before ? json::parse(before->text, nullptr, false) : json();
+    row["after"] = json::parse(after.text, nullptr, false);
+    row["risks"] = risks_between(before ? before->settings : after.settings, after.settings);
+    {
+      const RegistryReader reader(real);
+      const auto queue = real.registry.find_queue(identity.vhost, identity.name);
+      row["holds"] = holdings_json(real, identity, queue.get());
+      if (before && queue)
+        add_risks(real, *queue, vhost, before->settings, after.settings, out.risks);
+    }
     list.add(row);
   });
   list.end();
@@ -268,8 +253,8 @@ void list_queues_affected(const Core& real, const Sandbox& sandbox, const QueueT
 
 }  // namespace
 
-Result<std::string, PeerError> dry_run_definitions(const Core& core,
-                                                   std::shared_ptr<Definitions> definitions) {
+Result<ImportPreview, PeerError> dry_run_definitions(const Core& core,
+                                                     std::shared_ptr<Definitions> definitions) {
   std::optional<Sandbox> sandbox;
   try {
     sandbox.emplace(core);
@@ -280,19 +265,20 @@ Result<std::string, PeerError> dry_run_definitions(const Core& core,
   each_object(*sandbox, [&](const json& identity, const json& fields) {
     objects[json_text(identity)] = json_text(fields);
   });
-  QueueTexts queues;
-  each_queue_state(*sandbox, [&](const QueueEntry& entry, const json& state) {
-    queues[&entry] = json_text(state);
+  QueueStates queues;
+  each_queue_state(*sandbox, [&](const Vhost&, const QueueEntry& entry, QueueState state) {
+    queues[&entry] = std::move(state);
   });
   keep_matching_hashes(*sandbox, *definitions);
 
-  std::string out = "{\"skipped\":" + json_text(sandbox->import(std::move(definitions)).skipped);
-  out += ",\"changes\":";
-  list_changes(*sandbox, objects, ListText(out));
-  out += ",\"queues\":";
-  list_queues_affected(core, *sandbox, queues, ListText(out));
-  out += '}';
-  return success(std::move(out));
+  ImportPreview out;
+  out.skipped = sandbox->import(std::move(definitions)).skipped;
+  out.json = "{\"skipped\":" + json_text(out.skipped) + ",\"changes\":";
+  list_changes(*sandbox, objects, out);
+  out.json += ",\"queues\":";
+  list_queues_affected(core, *sandbox, queues, out);
+  out.json += '}';
+  return out;
 }
 
 }  // namespace tarry

@@ -14,14 +14,16 @@ class DefinitionManager final : public DefinitionOperations {
   }
 
   void import_json(const std::string& vhost, std::string text, Answer<ImportReport> answer,
-                   const std::optional<std::string>& owner) override {
+                   const std::optional<std::string>& owner,
+                   std::function<void(uint64_t)> removed) override {
     auto definitions = read(vhost, text, owner);
     if (!definitions) return answer(definitions.error());
+    (*definitions)->tell_removed = std::move(removed);
     apply_definitions(core_, broker_, std::move(*definitions), std::move(answer));
   }
 
-  Result<std::string, PeerError> dry_run_json(const std::string& vhost, const std::string& text,
-                                              const std::optional<std::string>& owner) override {
+  Result<ImportPreview, PeerError> dry_run(const std::string& vhost, const std::string& text,
+                                           const std::optional<std::string>& owner) override {
     auto definitions = read(vhost, text, owner);
     if (!definitions) return definitions.error();
     return dry_run_definitions(core_, std::move(*definitions));

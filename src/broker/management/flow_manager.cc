@@ -1,5 +1,6 @@
 #include "broker/auth/access.h"
 #include "broker/management/managers.h"
+#include "broker/management/preview.h"
 #include "broker/stored/definition_codec.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/queue/setting_table.h"
@@ -83,6 +84,19 @@ class FlowManager final : public FlowOperations {
       if (valid) set_flow_override(entry, changes, batch);
       return valid;
     });
+  }
+
+  Result<SettingsPreview, PeerError> preview_override(const QueueRequest& of,
+                                                      const FlowValues& changes) override {
+    const std::string queue = meant_queue(core_.registry, of.vhost, of.queue);
+    const Lock lock(core_.registry.mutex);
+    const auto entry =
+        managed_queue(core_, &of.login, Right::configure, of.vhost, queue, kFlowNoun);
+    if (!entry) return entry.error();
+    if (auto valid = check_flow_override(**entry, changes); !valid) return valid.error();
+    QueueInputs trial = static_cast<const QueueInputs&>(**entry);
+    trial.flow_override = SharedValue(changes);
+    return preview_of(core_, **entry, trial);
   }
 
   void put_pause(QueueRequest of, std::optional<Pause> pause, Answer<void> answer) override {

@@ -10,22 +10,26 @@
 
 namespace tarry {
 
-/// Returns those settings in effect whose loss is reported (flow-spec 4).
-SettingNames losable_settings(const Resolved& resolved);
+/// A queue as it would be after a change.
+struct QueueAfter {
+  const Vhost& vhost;
+  const QueueEntry& entry;
+  QueueInputs inputs;
+  bool is_released = false;  // It would no longer be the dead-letter queue of anything.
+};
 
-/// Visits each queue that the change may concern, with the inputs that it would have, in the order
-/// of the names. Returns false if the vhost is missing. It takes the registry's lock in slices, so
-/// a shard should not call it.
-bool each_queue_after(
-    const Core& core, std::string_view vhost, const RuleChange& change,
-    const std::function<void(const Vhost&, const QueueEntry&, const QueueInputs&)>& visit);
-/// Adds what the inputs `after` would change for this queue.
-void add_difference(const Registry& registry, const QueueEntry& entry, const QueueInputs& after,
-                    SettingsPreview& out);
-/// Does both. Unless `in_full`, it leaves out the queues that have no rule before or after.
+/// Visits each queue that the change may concern, in the order of the names. Returns false if the
+/// vhost is missing. It takes the registry's lock in slices, so a shard should not call it.
+bool each_queue_after(const Core& core, std::string_view vhost, const RuleChange& change,
+                      const std::function<void(const QueueAfter&)>& visit);
+/// Adds what would change for this queue. It needs the registry's lock.
+void add_difference(const Core& core, const QueueAfter& queue, SettingsPreview& out);
+/// Does both. Unless `in_full`, it leaves out the empty queues that have no rule before or after.
+void add_preview(const Core& core, std::string_view vhost, const RuleChange& change, bool in_full,
+                 SettingsPreview& out);
 SettingsPreview preview_of(const Core& core, std::string_view vhost, const RuleChange& change,
                            bool in_full = false);
-/// Finds only the losses, for which it looks at fewer queues.
-SettingLosses losses_of(const Core& core, std::string_view vhost, const RuleChange& change);
+/// Says what other overrides in `inputs` would do. It needs the registry's lock.
+SettingsPreview preview_of(const Core& core, const QueueEntry& entry, const QueueInputs& inputs);
 
 }  // namespace tarry

@@ -2,6 +2,7 @@
 #include "broker/management/dead_letter_queues.h"
 #include "broker/management/http_message.h"
 #include "broker/management/managers.h"
+#include "broker/management/preview.h"
 #include "broker/moves/desk.h"
 #include "broker/moves/redrives.h"
 #include "broker/moves/trashes.h"
@@ -200,6 +201,25 @@ class RetryManager final : public RetryOperations {
         return answer(valid);
       provide_dead_letter_queue(core_, login, vhost_name, *changes->dead_letter_queue, change);
     });
+  }
+
+  Result<SettingsPreview, PeerError> preview_override(
+      const Login& login, const std::string& vhost, const std::string& name,
+      const std::optional<RetryOverride>& changes) override {
+    const std::string queue = meant_queue(core_.registry, vhost, name);
+    if (changes && changes->dead_letter_queue) {
+      if (auto valid = check_override_target(core_, login, vhost, queue, *changes); !valid)
+        return valid.error();
+    }
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto entry = managed_queue(core_, &login, Right::configure, vhost, queue, kRetryNoun);
+    if (!entry) return entry.error();
+    if (changes) {
+      if (auto valid = check_override(**entry, *changes, false); !valid) return valid.error();
+    }
+    QueueInputs trial = static_cast<const QueueInputs&>(**entry);
+    trial.retry_override = SharedValue(changes.value_or(RetryOverride()));
+    return preview_of(core_, **entry, trial);
   }
 
   void list_waiting(const Login& login, std::string vhost, std::string queue, WaitingQuery query,

@@ -180,31 +180,24 @@ class RetryRuleManager final : public RetryRuleOperations {
     change.rules.put.put(*checked);
     if (auto valid = check_rule_target(core_, login, rule, change); !valid) return valid.error();
     RetryRulePreview out{{rule.info}};
-    const auto add = [&](const Vhost& vhost, const QueueEntry& entry, const QueueInputs& after) {
-      if (entry.identity().type == QueueType::stream) return;
-      add_to_preview(vhost, entry, after, rule, out);
-      add_difference(core_.registry, entry, after, out.settings);
+    const auto add = [&](const QueueAfter& queue) {
+      if (queue.entry.identity().type == QueueType::stream) return;
+      add_to_preview(queue.vhost, queue.entry, queue.inputs, rule, out);
+      add_difference(core_, queue, out.settings);
     };
     if (!each_queue_after(core_, rule.info.vhost, change, add)) return no_vhost(rule.info.vhost);
     return out;
   }
 
-  SettingLosses losses_by_put(RetryRuleInfo info) override {
+  SettingsPreview losses_by_put(RetryRuleInfo info) override {
     const auto rule = check(std::move(info));
-    return rule ? losses_by(*rule) : SettingLosses();
+    return rule ? losses_by(*rule) : SettingsPreview();
   }
 
   SettingsPreview preview_removal(const std::string& vhost, const std::string& name) override {
     RuleChange change;
     change.rules.removed = name;
     return preview_of(core_, vhost, change);
-  }
-
-  SettingNames settings_of(const std::string& vhost_name, const std::string& queue) override {
-    const std::shared_lock lock(core_.registry.mutex);
-    const auto vhost = core_.registry.find_vhost(vhost_name);
-    const auto entry = vhost ? vhost->find_queue(meant_queue(*vhost, queue)) : nullptr;
-    return entry ? losable_settings(resolve(entry->identity(), *entry)) : SettingNames();
   }
 
   Result<Protection, PeerError> plan_protection(const Login& login,
@@ -220,7 +213,7 @@ class RetryRuleManager final : public RetryRuleOperations {
       return error;
     }
     survey_protection(core_, **rule, *plan);
-    plan->losses = losses_by(*rule);
+    plan->settings = losses_by(*rule);
     return plan;
   }
 
@@ -237,10 +230,10 @@ class RetryRuleManager final : public RetryRuleOperations {
   }
 
  private:
-  SettingLosses losses_by(const SharedRetryRule& rule) const {
+  SettingsPreview losses_by(const SharedRetryRule& rule) const {
     RuleChange change;
     change.rules.put.put(rule);
-    return losses_of(core_, rule->info.vhost, change);
+    return preview_of(core_, rule->info.vhost, change);
   }
 
   Result<SharedRetryRule, PeerError> check(RetryRuleInfo info) const {

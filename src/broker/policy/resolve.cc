@@ -4,6 +4,7 @@
 
 #include "broker/policy/dead_letter_way.h"
 #include "broker/policy/protected_queue.h"
+#include "broker/policy/retry_keys.h"
 #include "broker/wording.h"
 #include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/queue/setting_table.h"

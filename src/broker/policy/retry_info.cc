@@ -68,7 +68,10 @@ class RetryWarnings {
                              : " cuts the delay of " + duration_text(asked_ms) + " from " +
                                    giver_of(delay_name_);
     text += limit_ == kNoDeliveryLimit ? "." : ", so " + schedule_in_words() + ".";
-    found_.push_back(cap_ms == kDelayMsMax ? text : text + " Set a higher max in the override.");
+    const bool is_in_rule = source == "rule" && delay_source_ == "rule" && !stops_all_growth;
+    if (cap_ms != kDelayMsMax)
+      text += " Set a higher max in " + (is_in_rule ? giver_of("max") : "the override") + ".";
+    found_.push_back(std::move(text));
   }
 
   /// Whoever caps the delays of one queue expects its failures to become dead letters soon.

@@ -154,7 +154,8 @@ template <class T>
 Result<T, Response> read_change(const Request& request,
                                 Result<T, std::string> (*convert)(const Json&)) {
   if (!request.query.empty())
-    return Response::bad_request("this route takes no parameters and has no dry run");
+    return Response::bad_request(
+        "this route takes no parameters; its dry run has the prefix /api/dry-run/");
   if (request.method == Method::del) return T();
   const auto body = body_object(request);
   if (!body) return body.error();
@@ -166,9 +167,11 @@ Result<T, Response> read_change(const Request& request,
 void change_flow(Context& context, std::shared_ptr<Request> request, Responder responder) {
   auto changes = read_change(*request, flow_values_from_json);
   if (!changes) return responder.send(changes.error());
-  context.broker.flows->put_override(
-      queue_request(*request), std::move(*changes),
-      no_content_but_losses(context, *request, std::move(responder)));
+  FlowOperations& flows = *context.broker.flows;
+  const QueueRequest of = queue_request(*request);
+  change_override(
+      request, responder, flows.preview_override(of, *changes),
+      [&](Answer<void> answer) { flows.put_override(of, *changes, std::move(answer)); });
 }
 
 void change_exception(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -261,16 +264,25 @@ void add_flow_routes(Router& router, Context& context) {
   add(kGet, flow, get_flow, "Shows the flow settings, their sources and what holds deliveries");
   add(kPut, flow, change_flow, "Sets or replaces the flow override")
       .strict_body(fields_of(kFlowRows))
-      .audit(changes);
-  add(kDelete, flow, change_flow, "Removes the flow override").audit(changes);
+      .audit(changes)
+      .says({"the flow override of the queue {queue}", "set", "Set"})
+      .dry_run(DryRun::checked);
+  add(kDelete, flow, change_flow, "Removes the flow override")
+      .audit(changes)
+      .says({"the flow override of the queue {queue}", "remove", "Removed"})
+      .dry_run(DryRun::checked)
+      .undone_by_put();
   add(kPut, queue + "pause", pause_queue, "Pauses the deliveries of a queue")
       .strict_body({"note", {"duration", Field::duration}, {"until", Field::instant}})
-      .audit({"queue", "pause", "paused the queue", flow, "/pause"});
+      .audit({"queue", "pause", "paused the queue", flow, "/pause"})
+      .says({"the queue {queue}", "pause", "Paused"});
   add(kPut, queue + "resume", resume_queue, "Ends the pause of a queue")
-      .audit({"queue", "resume", "resumed the queue", flow, "/pause"});
+      .audit({"queue", "resume", "resumed the queue", flow, "/pause"})
+      .says({"the queue {queue}", "resume", "Resumed"});
   add(kDelete, queue + "breaker", close_breakers,
       "Closes the breakers of a queue, its groups and its workers")
-      .audit({"queue", "close_breakers", "closed the breakers"});
+      .audit({"queue", "close_breakers", "closed the breakers"})
+      .says({"the breakers of the queue {queue}", "close", "Closed"});
   add(kGet, queue + "groups", list_groups, "Lists the groups with the most messages")
       .on(Work::listing)
       .query({{"count", Field::integer}, "state"});

@@ -20,7 +20,15 @@ Json setting_json(const QueueSetting& setting) {
           {"source_name", text_or_null(setting.source_name)}};
 }
 
-void put_preview(Json& out, const SettingsPreview& preview) {
+void put_preview(Request& request, Json& out, const SettingsPreview& preview) {
+  Report& report = request.report;
+  for (const auto& [settings, queues] : preview.losses) {
+    report.warnings.push_back("This takes " + settings + " from " +
+                              counted(queues.count, "queue", "queues") + ": " + some_names(queues) +
+                              ".");
+    report.facts["losses"].push_back(settings);
+  }
+  report_risks(preview.risks, false, report, out);
   out["dry_run"] = true;
   out["losses"] = losses_json(preview.losses);
   out["changes"] = Json::array();
@@ -34,25 +42,31 @@ void put_preview(Json& out, const SettingsPreview& preview) {
   if (preview.is_cut) out["changes_truncated"] = true;
 }
 
-Response with_losses(Response response, const SettingLosses& losses) {
+void send_with_losses(const std::shared_ptr<Request>& request, const Responder& responder,
+                      const SettingsPreview& preview, Response response) {
   SettingNames all;
-  for (const auto& [settings, queues] : losses) {
+  for (const auto& [settings, queues] : preview.losses) {
     for (const std::string_view name : items_of(settings, " "))
       all.emplace(name.substr(0, name.find(',')));
   }
   if (!all.empty()) response.headers.emplace_back("Tarry-Settings-Lost", lost_settings(all, {}));
-  return response;
+  send_with_removed(request, responder, preview.risks, std::move(response));
 }
 
-Answer<void> no_content_but_losses(Context& context, const Request& request, Responder responder) {
-  const auto in_effect = [&context, vhost = request.capture(0), queue = request.capture(1)] {
-    return context.broker.retry_rules->settings_of(vhost, queue);
-  };
-  return [=, before = in_effect()](const Result<void, PeerError>& changed) {
+void change_override(const std::shared_ptr<Request>& request, const Responder& responder,
+                     const Result<SettingsPreview, PeerError>& preview,
+                     const std::function<void(Answer<void>)>& change) {
+  if (request->audit.is_dry_run) {
+    if (!preview) return responder.send(error_response(preview.error()));
+    Json out;
+    put_preview(*request, out, *preview);
+    return responder.send(Response::json(out));
+  }
+  // The change waits for what clients have sent, so it may find a queue that the preview did not.
+  change([=, effects = preview ? *preview : SettingsPreview()](const auto& changed) {
     if (!changed) return responder.send(error_response(changed.error()));
-    const std::string lost = lost_settings(before, in_effect());
-    responder.send(with_losses(Response::no_content(), {{lost, {}}}));
-  };
+    send_with_losses(request, responder, effects, Response::no_content());
+  });
 }
 
 }  // namespace tarry::http

@@ -1,6 +1,6 @@
 #pragma once
 
-#include "http/api/api.h"
+#include "http/failures/risk_words.h"
 #include "tarrymq/broker/management/retry_rules.h"
 
 // Tells the caller what a change does to the settings of queues.
@@ -9,11 +9,14 @@ namespace tarry::http {
 Json losses_json(const SettingLosses& losses);
 /// Returns the value and its source.
 Json setting_json(const QueueSetting& setting);
-/// Adds the fields that every dry run has.
-void put_preview(Json& out, const SettingsPreview& preview);
-/// Adds the header Tarry-Settings-Lost if anything is lost.
-Response with_losses(Response response, const SettingLosses& losses);
-/// Returns the answer for a change of the queue that the request names. Call it before the change.
-Answer<void> no_content_but_losses(Context& context, const Request& request, Responder responder);
+/// Fills in the report of a dry run, and adds the fields that every such answer has.
+void put_preview(Request& request, Json& out, const SettingsPreview& preview);
+/// Sends the answer to a change that is in force, with what it has taken from queues.
+void send_with_losses(const std::shared_ptr<Request>& request, const Responder& responder,
+                      const SettingsPreview& preview, Response response);
+/// Answers the dry run of a change of an override, or calls `change` with the answer for it.
+void change_override(const std::shared_ptr<Request>& request, const Responder& responder,
+                     const Result<SettingsPreview, PeerError>& preview,
+                     const std::function<void(Answer<void>)>& change);
 
 }  // namespace tarry::http

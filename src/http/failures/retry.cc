@@ -96,7 +96,7 @@ void change_retry(Context& context, std::shared_ptr<Request> request, Responder 
   for (const auto& [key, value] : request->query) {
     if (!key.starts_with("dry")) continue;
     return responder.send(Response::bad_request(
-        "an override has no dry run; GET /api/retry-preview shows a schedule"));
+        "the dry run of an override has the prefix /api/dry-run/, and takes no parameter"));
   }
   std::optional<RetryOverride> changes;
   if (request->method == Method::put) {
@@ -106,9 +106,13 @@ void change_retry(Context& context, std::shared_ptr<Request> request, Responder 
     if (!given) return responder.send(Response::bad_request(given.error()));
     changes = *given;
   }
-  context.broker.retries->put_override(login_of(*request), request->capture(0), request->capture(1),
-                                       changes,
-                                       no_content_but_losses(context, *request, responder));
+  RetryOperations& retries = *context.broker.retries;
+  const Login login = login_of(*request);
+  const std::string &vhost = request->capture(0), &queue = request->capture(1);
+  change_override(request, responder, retries.preview_override(login, vhost, queue, changes),
+                  [&](Answer<void> answer) {
+                    retries.put_override(login, vhost, queue, changes, std::move(answer));
+                  });
 }
 
 Response preview(Context&, const Request& request) {
@@ -148,14 +152,22 @@ void put_schedule(Json& out, const RetrySettings& settings, std::optional<uint64
 void add_retry_routes(Router& router, Context& context) {
   const Routes add{router, context, "Retries"};
   const char* path = "/api/queues/{vhost}/{queue}/retry";
-  const Audit audit{"queue", "change", "the retry override", path, "/override"};
+  const Audit audit{"queue",     "change", "the retry override", path,
+                    "/override", "",       amend_with_removed};
+  const char* what = "the retry override of the queue {queue}";
   add(kGet, path, in_vhost(get_retry), "Shows the retry settings, their sources and the schedule");
   add(kGet, "/api/queues/{vhost}/{queue}/settings", in_vhost(get_settings),
       "Shows every setting of a queue with its source, and the values that have no effect");
   add(kPut, path, change_retry, "Sets or replaces the retry override, which can turn retries on")
       .strict_body(fields_of(kRetryRows))
-      .audit(audit);
-  add(kDelete, path, change_retry, "Removes the retry override").audit(audit);
+      .audit(audit)
+      .says({what, "set", "Set"})
+      .dry_run(DryRun::checked);
+  add(kDelete, path, change_retry, "Removes the retry override")
+      .audit(audit)
+      .says({what, "remove", "Removed"})
+      .dry_run(DryRun::checked)
+      .undone_by_put();
   add(kGet, "/api/retry-preview", preview, "Computes the retry schedule for the given settings")
       .query(fields_of(kRetryRows));
 }

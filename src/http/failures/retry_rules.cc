@@ -9,6 +9,7 @@
 #include "tarrymq/broker/json_values.h"
 #include "tarrymq/broker/management/vhosts.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
@@ -47,9 +48,33 @@ Json rule_json(const RetryRuleState& state) {
   return out;
 }
 
-Json preview_json(const RetryRulePreview& preview) {
+/// A cap is meant to end the growth of a formula, but not to cut a delay that was spelt out.
+void warn_of_cut_delays(const RetryRuleInfo& rule, Report& report) {
+  const RetrySettings retry = with_override({}, rule.settings);
+  const uint64_t longest_ms = retry.delays ? std::ranges::max(retry.delays.ms()) : retry.min_ms;
+  if (rule.protects || !retry.max_ms || *retry.max_ms >= longest_ms) return;
+  report.warnings.push_back("The rule's max of " + duration_text(*retry.max_ms) +
+                            " cuts its delay of " + duration_text(longest_ms) +
+                            ". Raise the max, or leave it out.");
+}
+
+void warn_of_removed_settings(const RetryRuleInfo& before, const RetryRuleInfo& after,
+                              Report& report) {
+  const Json old = to_json(before), next = to_json(after);
+  std::string removed;
+  for (const auto& item : old.items()) {
+    if (!next.contains(item.key())) add_listed(removed, item.key() + " " + json_text(item.value()));
+  }
+  if (!removed.empty()) report.warnings.push_back("The rule loses " + removed + ".");
+}
+
+Json preview_json(Request& request, const RetryRulePreview& preview) {
   Json out = rule_json(preview.state);
-  put_preview(out, preview.settings);
+  put_preview(request, out, preview.settings);
+  request.report.notes.push_back("The rule covers " +
+                                 counted(preview.state.queues, "queue", "queues") + " and skips " +
+                                 std::to_string(preview.state.skipped.size()) +
+                                 ". It also applies to matching queues that are declared later.");
   out["queue_names"] = preview.queues;
   out["queue_names_without_dead_letter_exchange"] = preview.without_dead_letter_exchange;
   out["queue_names_no_longer_covered"] = preview.no_longer_covered;
@@ -61,6 +86,7 @@ Json preview_json(const RetryRulePreview& preview) {
     out.update({{"schedule", Json::array()}, {"total_ms", 0}, {"deliveries_max", nullptr}});
     return out;
   }
+  warn_of_cut_delays(preview.state.rule, request.report);
   put_schedule(out, with_override({}, settings), settings.limit);
   return out;
 }
@@ -128,16 +154,23 @@ void put_rule(Context& context, std::shared_ptr<Request> request, Responder resp
     request->audit.is_dry_run = true;
     const auto preview = context.broker.retry_rules->preview(login, rule);
     if (!preview) return responder.send(error_response(preview.error()));
-    return responder.send(Response::json(preview_json(*preview)));
+    if (const auto present = context.broker.retry_rules->find(rule.vhost, rule.name))
+      warn_of_removed_settings(present->rule, rule, request->report);
+    return responder.send(Response::json(preview_json(*request, *preview)));
   }
-  const SettingLosses losses = context.broker.retry_rules->losses_by_put(rule);
+  const SettingsPreview losses = context.broker.retry_rules->losses_by_put(rule);
   context.broker.retry_rules->put(
-      login, rule, [&context, rule, losses, responder](Result<bool, PeerError> set) {
-        if (!set) return responder.send(error_response(set.error()));
-        responder.send_later([&context, rule, losses, is_new = *set] {
-          return with_losses(rule_stored(context, rule, is_new), losses);
-        });
-      });
+      login, rule, answer_later<bool>(responder, [=, &context](bool is_new) {
+        send_with_losses(request, responder, losses, rule_stored(context, rule, is_new));
+      }));
+}
+
+std::vector<std::string> removal_notes(const RetryRuleState& state) {
+  std::vector<std::string> notes{"The rule covers " + counted(state.queues, "queue", "queues") +
+                                 ". Messages that are waiting still come back when they are due."};
+  if (const auto& target = state.rule.settings.dead_letter_queue)
+    notes.push_back("It sends no more dead letters to the queue '" + *target + "'.");
+  return notes;
 }
 
 void delete_rule(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -149,18 +182,19 @@ void delete_rule(Context& context, std::shared_ptr<Request> request, Responder r
         Response::bad_request("a DELETE of a retry rule takes no parameters but dry_run=true"));
   RetryRuleOperations& rules = *context.broker.retry_rules;
   const SettingsPreview preview = rules.preview_removal(vhost, name);
-  if (dry_run) {
+  if (dry_run || request->audit.is_dry_run) {
     request->audit.is_dry_run = true;
-    if (!rules.find(vhost, name)) return responder.send(Response::not_found());
+    const auto state = rules.find(vhost, name);
+    if (!state) return responder.send(Response::not_found());
+    request->report.notes = removal_notes(*state);
     Json out;
-    put_preview(out, preview);
+    put_preview(*request, out, preview);
     return responder.send(Response::json(out));
   }
-  rules.remove(vhost, name,
-               [responder, losses = preview.losses](const Result<void, PeerError>& removed) {
-                 responder.send(removed ? with_losses(Response::no_content(), losses)
-                                        : error_response(removed.error()));
-               });
+  rules.remove(vhost, name, [=](const Result<void, PeerError>& removed) {
+    if (!removed) return responder.send(error_response(removed.error()));
+    send_with_losses(request, responder, preview, Response::no_content());
+  });
 }
 
 }  // namespace
@@ -182,7 +216,8 @@ bool asks_for_dry_run(const Request& request, BodyReader& reader) {
 void add_retry_rule_routes(Router& router, Context& context) {
   const Routes add{router, context, "Retries", Access::policymaker};
   const char* path = "/api/retry-rules/{vhost}/{name}";
-  const Audit audit{"retry_rule", nullptr, "the retry rule", path, "", kRuleFigures};
+  const Audit audit{"retry_rule", nullptr,      "the retry rule",  path,
+                    "",           kRuleFigures, amend_with_removed};
   add.list("/api/retry-rules", in_vhost(list_rules), "Lists retry rules")
       .needs(Access::management)
       .also("/api/retry-rules/{vhost}");
@@ -202,13 +237,18 @@ void add_retry_rule_routes(Router& router, Context& context) {
       .body(fields_of(kRetryRows))
       .body(fields_of(kFlowRows))
       .produces("application/json")
-      .audit(audit);
+      .audit(audit)
+      .says({"the retry rule {name}"})
+      .dry_run(DryRun::checked);
   add(kDelete, path, in_vhost(delete_rule),
       "Deletes a retry rule; a dry run names what queues would lose", "200 204")
       .on(Work::survey)
       .query({kDryRun})
       .produces("application/json")
-      .audit(audit);
+      .audit(audit)
+      .says({"the retry rule {name}", "remove", "Removed"})
+      .dry_run(DryRun::checked)
+      .undone_by_put();
 }
 
 }  // namespace tarry::http

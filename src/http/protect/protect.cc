@@ -119,17 +119,6 @@ Sentences changes_between(const Json& before, const Json& after) {
   return out;
 }
 
-std::string some_names(const NamedQueues& queues) {
-  constexpr uint64_t kShownMax = 20;
-  std::string text;
-  uint64_t shown = 0;
-  for (const std::string& name : queues.names) {
-    if (shown == kShownMax) return text + " and " + std::to_string(queues.count - shown) + " more";
-    text += (shown++ == 0 ? "" : ", ") + name;
-  }
-  return text;
-}
-
 void put_coverage(Json& out, const Protection& plan) {
   std::map<Degree, NamedQueues> by_degree;
   for (const auto& [queue, degree] : plan.queues) by_degree[degree].add(queue);
@@ -262,11 +251,11 @@ Json report(const ProtectRequest& asked, const Protection& plan) {
   Json out = rule;
   out.update({{"vhost", plan.rule.vhost}, {"name", plan.rule.name}, {"created", !plan.before}});
   out["changes"] = plan.before ? changes_between(to_json(*plan.before), rule) : Sentences();
-  out["losses"] = losses_json(plan.losses);
+  out["losses"] = losses_json(plan.settings.losses);
   out["summary"] = fate_of_a_failure(plan.rule, !asked.options.framework.empty());
   put_coverage(out, plan);
   Sentences warnings;
-  for (const auto& [settings, queues] : plan.losses)
+  for (const auto& [settings, queues] : plan.settings.losses)
     warnings.push_back(some_names(queues) + ": It loses " + settings + ".");
   for (const auto& [sentence, queues] : plan.warnings)
     warnings.push_back(some_names(queues) + ": " + sentence);
@@ -283,6 +272,21 @@ Json report(const ProtectRequest& asked, const Protection& plan) {
   out["configuration_note"] = recipe.note;
   out["frameworks"] = framework_names();
   return out;
+}
+
+void fill_dry_run(const Protection& plan, Json& out, Report& report) {
+  for (const char* key : {"changes", "coverage", "summary", "failures"})
+    report.notes.insert(report.notes.end(), out[key].begin(), out[key].end());
+  report.warnings = out["warnings"].get<Sentences>();
+  report_risks(plan.settings.risks, false, report, out);
+}
+
+std::string summary_of(const Protection& plan, bool is_same, bool dry_run) {
+  const std::string rule =
+      "the retry rule '" + plan.rule.name + "' in vhost '" + plan.rule.vhost + "'.";
+  if (is_same) return "There is nothing to change in " + rule;
+  if (dry_run) return (plan.before ? "This will change " : "This will create ") + rule;
+  return (plan.before ? "Changed " : "Created ") + rule;
 }
 
 void serve(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -303,17 +307,25 @@ void serve(Context& context, std::shared_ptr<Request> request, Responder respond
     const Json before = plan->before ? to_json(*plan->before) : Json(), after = to_json(plan->rule);
     request->audit.is_dry_run = dry_run || before == after;
     request->audit.value = {{"name", plan->rule.name}, {"old", before}, {"new", after}};
-    if (dry_run) return responder.send(Response::json(out));
-    context.broker.retry_rules->put(login, plan->rule, answer_by(responder, [out](bool is_new) {
-                                      return Response::json(out, is_new ? 201 : 200);
-                                    }));
+    request->report.summary = summary_of(*plan, before == after, dry_run);
+    if (dry_run) {
+      request->report.facts["rule"] = request->audit.value;
+      fill_dry_run(*plan, out, request->report);
+      return responder.send(Response::json(out));
+    }
+    context.broker.retry_rules->put(
+        login, plan->rule, [=, risks = plan->settings.risks](const Result<bool, PeerError>& made) {
+          if (!made) return responder.send(error_response(made.error()));
+          send_with_removed(request, responder, risks, Response::json(out, *made ? 201 : 200));
+        });
   };
   context.broker.connections->consumers({asked.vhost},
                                         answer_later<std::vector<ConsumerView>>(responder, go_on));
 }
 
 /// The path does not have the rule's name, so the auditor cannot look the rule up.
-void amend_audit(AuditEvent& event, const Request& request, const Json&, bool) {
+void amend_audit(AuditEvent& event, const Request& request, const Json& body, bool is_shown) {
+  amend_with_removed(event, request, body, is_shown);
   event.name = audit_text(request.audit.value, "name");
   event.old_value = audit_field(request.audit.value, "old");
   event.new_value = audit_field(request.audit.value, "new");
@@ -335,7 +347,9 @@ void add_protect_route(Router& router, Context& context) {
       .body(fields_of(kRetryRows))
       .body(fields_of(kFlowRows))
       .produces("application/json")
-      .audit({.kind = "retry_rule", .text = "the retry rule", .amend = protect::amend_audit});
+      .audit({.kind = "retry_rule", .text = "the retry rule", .amend = protect::amend_audit})
+      .says({"the retry rule of protect"})
+      .dry_run(DryRun::checked);
 }
 
 }  // namespace tarry::http

@@ -2,6 +2,8 @@
 #include "tarrymq/broker/management/definitions.h"
 
 #include "http/api/common.h"
+#include "http/failures/risk_words.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
 namespace {
@@ -100,19 +102,75 @@ Result<ImportTerms, Response> read_import(Context& context, Request& request) {
   return terms;
 }
 
+/// A file may have any number of objects, and these may have long values.
+std::string short_sentence(const std::string& text) {
+  constexpr size_t kBytesMax = 400;
+  return text.size() <= kBytesMax ? text : std::string(utf8_prefix(text, kBytesMax)) + "…";
+}
+
+void add_skipped(const std::vector<std::string>& lines, std::vector<std::string>& out) {
+  constexpr size_t kShownMax = 20;
+  for (size_t i = 0; i < std::min(lines.size(), kShownMax); ++i)
+    out.push_back(short_sentence("Skipped or changed: " + lines[i]));
+  if (lines.size() > kShownMax) {
+    out.push_back(counted(lines.size() - kShownMax, "more entry is", "more entries are") +
+                  " skipped or changed.");
+  }
+}
+
+uint64_t add_changes(const std::string& section, const ImportPreview::Changes& changes,
+                     const char* verb, std::vector<std::string>& out) {
+  for (const std::string& words : changes.shown)
+    out.push_back(short_sentence("It will " + words + "."));
+  if (changes.count > changes.shown.size()) {
+    out.push_back(std::string("It will ") + verb + " " +
+                  counted(changes.count - changes.shown.size(), "more object", "more objects") +
+                  " of the section " + section + ".");
+  }
+  return changes.count;
+}
+
+/// What gives access or moves messages is a warning even if it is new, because somebody may have
+/// deleted it on purpose since the export.
+Json report_import(const ImportPreview& preview, const std::string& vhost, Report& report) {
+  uint64_t created = 0, replaced = 0;
+  for (const auto& [section, changes] : preview.replaced)
+    replaced += add_changes(section, changes, "change", report.warnings);
+  for (const auto& [section, changes] : preview.created) {
+    const bool acts = section == "users" || section.ends_with("permissions") ||
+                      section == "parameters" || section == "schedules";
+    created += add_changes(section, changes, "create", acts ? report.warnings : report.notes);
+  }
+  add_skipped(preview.skipped, report.warnings);
+  report.summary = "This will create " + counted(created, "object", "objects") + " and change " +
+                   std::to_string(replaced) + (vhost.empty() ? "." : " in vhost '" + vhost + "'.");
+  report.facts["changes"] = preview.digest;
+  Json out{{"created", created}, {"changed", replaced}};
+  report_risks(preview.risks, true, report, out);
+  return out;
+}
+
 /// 204, or 200 with what was left out and why.
 void import_definitions(Context& context, std::shared_ptr<Request> request, Responder responder) {
   if (lacks_vhost(context, *request)) return responder.send(Response::not_found());
   const auto terms = read_import(context, *request);
   if (!terms) return responder.send(terms.error());
-  context.broker.definitions->import_json(
-      terms->vhost, std::move(request->body),
-      answer_by(responder,
-                [](const ImportReport& report) {
-                  if (report.skipped.empty()) return Response::no_content();
-                  return Response::json(Json{{"skipped", report.skipped}});
-                }),
-      terms->owner);
+  DefinitionOperations& definitions = *context.broker.definitions;
+  if (request->audit.is_dry_run) {
+    const auto preview = definitions.dry_run(terms->vhost, request->body, terms->owner);
+    if (!preview) return responder.send(error_response(preview.error()));
+    return responder.send(Response::json(report_import(*preview, terms->vhost, request->report)));
+  }
+  const auto removed = std::make_shared<uint64_t>();
+  const auto answer = [request, removed](const ImportReport& report) {
+    Response response = report.skipped.empty() ? Response::no_content()
+                                               : Response::json(Json{{"skipped", report.skipped}});
+    report_removed(*request, *removed, response);
+    add_skipped(report.skipped, request->report.warnings);
+    return response;
+  };
+  definitions.import_json(terms->vhost, std::move(request->body), answer_by(responder, answer),
+                          terms->owner, [removed](uint64_t count) { *removed = count; });
 }
 
 void dry_run_import(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -121,8 +179,14 @@ void dry_run_import(Context& context, std::shared_ptr<Request> request, Responde
     return responder.send(Response::not_found("no vhost '" + request->capture(0) + "'"));
   const auto terms = read_import(context, *request);
   if (!terms) return responder.send(terms.error());
-  auto text = context.broker.definitions->dry_run_json(terms->vhost, request->body, terms->owner);
-  responder.send(text ? Response::text(std::move(*text)) : error_response(text.error()));
+  auto preview = context.broker.definitions->dry_run(terms->vhost, request->body, terms->owner);
+  if (!preview) return responder.send(error_response(preview.error()));
+  std::string& text = preview->json;
+  preview->risks.later.clear();  // Its list of queues has those.
+  preview->risks.more_at_risk = 0;
+  text.insert(text.size() - 1,
+              ",\"departures\":" + json_text(risk_sentences(preview->risks, true)));
+  responder.send(Response::text(std::move(text)));
 }
 
 }  // namespace
@@ -134,7 +198,12 @@ void add_definition_routes(Router& router, Context& context) {
         .on(Work::bulk)
         .large()
         .query({"owner"})
-        .audit({"definitions", "import", "imported definitions"});
+        .audit({.kind = "definitions",
+                .action = "import",
+                .text = "imported definitions",
+                .amend = amend_with_removed})
+        .says({"the definitions", "import", "Imported"})
+        .dry_run(DryRun::checked);
   };
   const Field sections{
       "vhosts users permissions topic_permissions global_parameters parameters policies "

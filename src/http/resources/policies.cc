@@ -56,24 +56,56 @@ void log_keys_without_effect(const PolicyInfo& policy) {
 /// Other parameters are ignored, as in RabbitMQ.
 bool is_dry_run(Request& request, BodyReader& reader) {
   const auto is_dry = [](const auto& parameter) { return parameter.first.starts_with("dry"); };
-  request.audit.is_dry_run =
+  request.audit.is_dry_run |=
       (reader.has("dry_run") || std::ranges::any_of(request.query, is_dry)) &&
       asks_for_dry_run(request, reader);
   return request.audit.is_dry_run;
 }
 
-Response dry_run_of(const SettingsPreview& preview) {
+/// Says which queues the policy with this name gets, and which it leaves to others.
+void note_choices(const std::string& name, const SettingsPreview& preview, Report& report) {
+  for (const auto& [policies, queues] : preview.choices) {
+    const auto& [before, after] = policies;
+    const std::string some = counted(queues.count, "queue", "queues");
+    std::string text;
+    if (after == name) {
+      const bool replaces = !before.empty() && before != name;
+      text = "It applies to " + some + (replaces ? " in place of the policy '" + before + "'" : "");
+    } else if (before != name) {
+      text = "The policy '" + after + "' takes precedence for " + some;
+    } else {
+      text = (after.empty() ? "No policy" : "The policy '" + after + "'") + " takes over " + some;
+    }
+    report.notes.push_back(text + ": " + some_names(queues) + ".");
+  }
+  if (preview.choices.empty()) report.notes.emplace_back("It matches no queue at present.");
+}
+
+void note_reach(const PolicyInfo& policy, Report& report) {
+  const std::string objects = policy.apply_to == "all"         ? "queues and exchanges"
+                              : policy.apply_to == "exchanges" ? "exchanges"
+                                                               : "queues";
+  report.notes.push_back("It is for all matching " + objects + ", also those declared later.");
+  if (policy.pattern.empty()) report.warnings.emplace_back("An empty pattern matches every name.");
+  for (const std::string& key : policy_keys_without_effect(policy))
+    report.notes.push_back(key + " is kept, but has no effect on this broker.");
+}
+
+Response dry_run_of(Request& request, const SettingsPreview& preview, const PolicyInfo* policy) {
   Json out{{"skipped", Json::array()}};
-  put_preview(out, preview);
-  for (const auto& [reason, queues] : preview.skipped)
+  note_choices(request.capture(1), preview, request.report);
+  if (policy != nullptr) note_reach(*policy, request.report);
+  put_preview(request, out, preview);
+  for (const auto& [reason, queues] : preview.skipped) {
     out["skipped"].push_back(
         {{"reason", reason}, {"queues", queues.count}, {"queue_names", queues.names}});
+    request.report.notes.push_back(reason + ": " + some_names(queues) + ".");
+  }
   return Response::json(out);
 }
 
 /// Tools such as Terraform show no header, so the log says it too.
-Response with_consequences(Response response, const Request& request,
-                           const SettingsPreview& preview) {
+void log_consequences(const Request& request, const SettingsPreview& preview) {
   const auto warn = [&](const std::string& what, const NamedQueues& queues) {
     log_for("http")->warn("policy '{}' in vhost '{}', for {} such as '{}': {}", request.capture(1),
                           request.capture(0), counted(queues.count, "queue", "queues"),
@@ -82,7 +114,6 @@ Response with_consequences(Response response, const Request& request,
   for (const auto& [settings, queues] : preview.losses)
     warn("the change takes " + settings, queues);
   for (const auto& [reason, queues] : preview.skipped) warn(reason, queues);
-  return with_losses(std::move(response), preview.losses);
 }
 
 void put_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
@@ -100,13 +131,15 @@ void put_policy(Context& context, std::shared_ptr<Request> request, Responder re
   login.unrestricted = request->caller.administrator();
   const auto preview = context.broker.policies->preview(login, policy, is_operator, dry_run);
   if (!preview) return responder.send(error_response(preview.error()));
-  if (dry_run) return responder.send(dry_run_of(*preview));
+  if (dry_run) return responder.send(dry_run_of(*request, *preview, &policy));
   context.broker.policies->put(
-      policy, is_operator, answer_by(responder, [=, changed = *preview](bool is_new) {
+      policy, is_operator, [=, changed = *preview](const Result<bool, PeerError>& is_new) {
+        if (!is_new) return responder.send(error_response(is_new.error()));
         log_keys_without_effect(policy);
-        return with_consequences(is_new ? Response::created() : Response::no_content(), *request,
-                                 changed);
-      }));
+        log_consequences(*request, changed);
+        send_with_losses(request, responder, changed,
+                         *is_new ? Response::created() : Response::no_content());
+      });
 }
 
 Response get_policy(Context& context, const Request& request, bool is_operator) {
@@ -120,23 +153,26 @@ void delete_policy(Context& context, std::shared_ptr<Request> request, Responder
   const std::string &vhost = request->capture(0), &name = request->capture(1);
   const auto dry = std::ranges::find_if(
       request->query, [](const auto& parameter) { return parameter.first.starts_with("dry"); });
-  const bool dry_run = request->audit.is_dry_run = dry != request->query.end();
-  if (dry_run && (dry->first != "dry_run" || dry->second != "true"))
+  const bool has_parameter = dry != request->query.end();
+  const bool dry_run = request->audit.is_dry_run |= has_parameter;
+  if (has_parameter && (dry->first != "dry_run" || dry->second != "true"))
     return responder.send(Response::bad_request("a dry run takes the parameter dry_run=true"));
   PolicyOperations& policies = *context.broker.policies;
   if (dry_run && !policies.find(vhost, name, is_operator))
     return responder.send(Response::not_found());
   const SettingsPreview preview = policies.preview_removal(vhost, name, is_operator, dry_run);
-  if (dry_run) return responder.send(dry_run_of(preview));
+  if (dry_run) return responder.send(dry_run_of(*request, preview, nullptr));
   policies.remove(vhost, name, is_operator, [=](const Result<void, PeerError>& removed) {
-    responder.send(removed ? with_consequences(Response::no_content(), *request, preview)
-                           : error_response(removed.error()));
+    if (!removed) return responder.send(error_response(removed.error()));
+    log_consequences(*request, preview);
+    send_with_losses(request, responder, preview, Response::no_content());
   });
 }
 
 void add_policy_kind(const Routes& add, const std::string& all, const Audit& audit) {
   const bool is_operator = all == "/api/operator-policies";
   const std::string_view one = audit.shown_by;
+  const char* what = is_operator ? "the operator policy {name}" : "the policy {name}";
   add.list(all, in_vhost(bound(list_policies, is_operator)), "Lists policies")
       .needs(Access::management)
       .also(all + "/{vhost}");
@@ -151,13 +187,18 @@ void add_policy_kind(const Routes& add, const std::string& all, const Audit& aud
              {"definition", Field::object, kRequired},
              {"priority", Field::integer},
              "apply-to"})
-      .audit(audit);
+      .audit(audit)
+      .says({what})
+      .dry_run(DryRun::checked);
   add(kDelete, one, in_vhost(bound(delete_policy, is_operator)),
       "Deletes a policy; a dry run says what queues would get", "200 204")
       .on(Work::survey)
       .query({kDryRun})
       .produces("application/json")
-      .audit(audit);
+      .audit(audit)
+      .says({what, "remove", "Removed"})
+      .dry_run(DryRun::checked)
+      .undone_by_put();
 }
 
 }  // namespace
@@ -165,10 +206,11 @@ void add_policy_kind(const Routes& add, const std::string& all, const Audit& aud
 void add_policy_routes(Router& router, Context& context) {
   const char *chapter = "Policies and parameters", *values = "- vhost name";
   add_policy_kind({router, context, chapter, Access::policymaker}, "/api/policies",
-                  {"policy", nullptr, "the policy", "/api/policies/{vhost}/{name}", "", values});
+                  {"policy", nullptr, "the policy", "/api/policies/{vhost}/{name}", "", values,
+                   amend_with_removed});
   add_policy_kind({router, context, chapter, Access::administrator}, "/api/operator-policies",
                   {"operator_policy", nullptr, "the operator policy",
-                   "/api/operator-policies/{vhost}/{name}", "", values});
+                   "/api/operator-policies/{vhost}/{name}", "", values, amend_with_removed});
 }
 
 }  // namespace tarry::http

@@ -388,13 +388,15 @@ struct FakeDefinitionOperations : DefinitionOperations, virtual FakeState {
     return Result<std::string, PeerError>(kAsValue, R"({"queues":[]})");
   }
   void import_json(const std::string&, std::string json, Answer<ImportReport> answer,
-                   const std::optional<std::string>&) override {
+                   const std::optional<std::string>&, std::function<void(uint64_t)>) override {
     imported = std::move(json);
     give(answer, import_report);
   }
-  Result<std::string, PeerError> dry_run_json(const std::string&, const std::string&,
-                                              const std::optional<std::string>&) override {
-    return Result<std::string, PeerError>(kAsValue, R"({"skipped":[],"changes":[],"queues":[]})");
+  Result<ImportPreview, PeerError> dry_run(const std::string&, const std::string&,
+                                           const std::optional<std::string>&) override {
+    ImportPreview preview;
+    preview.json = R"({"skipped":[],"changes":[],"queues":[]})";
+    return preview;
   }
 };
 
@@ -408,6 +410,11 @@ struct FakeRetryOperations : RetryOperations, virtual FakeState {
     overridden_queue = std::move(name);
     retry_info.changes = changes.value_or(RetryOverride());
     give(answer);
+  }
+  Result<SettingsPreview, PeerError> preview_override(
+      const Login&, const std::string&, const std::string&,
+      const std::optional<RetryOverride>&) override {
+    return SettingsPreview();
   }
   void list_waiting(const Login&, std::string, std::string, WaitingQuery,
                     Answer<WaitingPage> answer) override {
@@ -450,9 +457,8 @@ struct FakeRetryRuleOperations : RetryRuleOperations, virtual FakeState {
   Result<RetryRulePreview, PeerError> preview(const Login&, RetryRuleInfo rule) override {
     return RetryRulePreview{{rule}};
   }
-  SettingLosses losses_by_put(RetryRuleInfo) override { return {}; }
+  SettingsPreview losses_by_put(RetryRuleInfo) override { return {}; }
   SettingsPreview preview_removal(const std::string&, const std::string&) override { return {}; }
-  SettingNames settings_of(const std::string&, const std::string&) override { return {}; }
   Result<Protection, PeerError> plan_protection(const Login&, const ProtectRequest&) override {
     return Protection();
   }

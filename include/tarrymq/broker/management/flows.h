@@ -1,6 +1,7 @@
 #pragma once
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/preview.h"
 #include "tarrymq/queue/flow.h"
 
 namespace tarry {
@@ -34,6 +35,9 @@ class FlowOperations {
   virtual void show(QueueRequest of, Answer<FlowInfo> answer) = 0;
   /// Replaces the whole override. 400: one of its settings would have no effect.
   virtual void put_override(QueueRequest of, FlowValues changes, Answer<void> answer) = 0;
+  /// Says what that would do, or fails as it would. Any thread may call it.
+  virtual Result<SettingsPreview, PeerError> preview_override(const QueueRequest& of,
+                                                              const FlowValues& changes) = 0;
   virtual void put_pause(QueueRequest of, std::optional<Pause> pause, Answer<void> answer) = 0;
   virtual void close_breakers(QueueRequest of, Answer<void> answer) = 0;
 

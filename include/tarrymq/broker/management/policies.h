@@ -13,7 +13,7 @@ class PolicyOperations {
                                          bool operator_policy) = 0;
   /// These two say what put() and remove() would do. They visit the queues, so a shard should not
   /// call them. The first fails like put(), and if the user may not name the dead-letter queue.
-  /// Unless `in_full`, they leave out the queues that have no retry keys and no rule.
+  /// Unless `in_full`, they leave out the empty queues that have no retry keys and no rule.
   virtual Result<SettingsPreview, PeerError> preview(const Login& login, PolicyInfo policy,
                                                      bool operator_policy, bool in_full) = 0;
   virtual SettingsPreview preview_removal(const std::string& vhost, const std::string& name,

@@ -1,6 +1,7 @@
 #pragma once
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/preview.h"
 #include "tarrymq/queue/waiting.h"
 
 namespace tarry {
@@ -18,6 +19,10 @@ class RetryOperations {
   /// would have no retries with the override.
   virtual void put_override(const Login& login, std::string vhost, std::string queue,
                             std::optional<RetryOverride> changes, Answer<void> answer) = 0;
+  /// Says what that would do, or fails as it would. Any thread may call it.
+  virtual Result<SettingsPreview, PeerError> preview_override(
+      const Login& login, const std::string& vhost, const std::string& queue,
+      const std::optional<RetryOverride>& changes) = 0;
 
   virtual void list_waiting(const Login& login, std::string vhost, std::string queue,
                             WaitingQuery query, Answer<WaitingPage> answer) = 0;

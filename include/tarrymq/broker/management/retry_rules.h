@@ -52,7 +52,7 @@ struct Protection {
   std::vector<std::string> based_on;  // the broader rules whose values a new one has copied
   std::map<std::string, Degree> queues;
   std::map<std::string, NamedQueues> left_out, warnings;  // by the reason and by the sentence
-  SettingLosses losses;
+  SettingsPreview settings;
 
   void warn(const std::string& queue, const std::string& sentence) {
     const bool fits = warnings.size() < NamedQueues::kNamesMax || warnings.contains(sentence);
@@ -71,10 +71,8 @@ class RetryRuleOperations {
   virtual std::optional<RetryRuleState> find(const std::string& vhost, const std::string& name) = 0;
   virtual Result<RetryRulePreview, PeerError> preview(const Login& login, RetryRuleInfo rule) = 0;
   /// Says what put() would take from queues. An invalid rule takes nothing.
-  virtual SettingLosses losses_by_put(RetryRuleInfo rule) = 0;
+  virtual SettingsPreview losses_by_put(RetryRuleInfo rule) = 0;
   virtual SettingsPreview preview_removal(const std::string& vhost, const std::string& name) = 0;
-  /// Any thread may call it. A missing queue has none.
-  virtual SettingNames settings_of(const std::string& vhost, const std::string& queue) = 0;
   /// Changes nothing, and visits every queue of the vhost.
   virtual Result<Protection, PeerError> plan_protection(const Login& login,
                                                         const ProtectRequest& request) = 0;
