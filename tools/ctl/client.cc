@@ -180,6 +180,8 @@ Answer Client::try_call(const std::string& method, const std::string& path, cons
   set(CURLOPT_XFERINFODATA, static_cast<void*>(&progress_));
   curl_slist* headers = curl_slist_append(nullptr, "Content-Type: application/json");
   headers = curl_slist_append(headers, "Expect:");
+  if (const std::string line = std::exchange(next_header_, {}); !line.empty())
+    headers = curl_slist_append(headers, line.c_str());
   set(CURLOPT_HTTPHEADER, headers);
   if (!body.empty() || method == "PUT" || method == "POST") {
     set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(body.size()));

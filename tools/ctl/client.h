@@ -86,6 +86,8 @@ class Client {
   void remove(const std::string& path);
   /// Returns a header of the last answer, or "" if it had none of that name.
   std::string last_header(const char* name) const;
+  /// Sends this line, such as "Name: value", with the next call only.
+  void add_header(std::string line) { next_header_ = std::move(line); }
   void on_progress(Progress progress) { progress_ = std::move(progress); }
   /// Throws the Failure that describes an unsuccessful answer.
   [[noreturn]] void fail(const std::string& method, const std::string& path,
@@ -95,6 +97,7 @@ class Client {
   const Target target_;
   void* curl_;
   Progress progress_;
+  std::string next_header_;
 };
 
 /// Returns the URI with its password hidden, for use in an error text.

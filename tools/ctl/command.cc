@@ -1,6 +1,7 @@
 #include "ctl/command.h"
 
 #include <algorithm>
+#include <cstring>
 #include <fstream>
 #include <iostream>
 #include <iterator>
@@ -101,8 +102,25 @@ void Session::confirm(const std::function<std::string()>& plan) const {
   // Scripts that read JSON may have merged stderr into stdout.
   if (!asks() && (quiet || format() == Format::json)) return;
   const std::string action = plan();
-  if (action.empty()) return;
-  const std::string announcement = "This will " + printable(action) + ".";
+  if (!action.empty()) announce("This will " + action + ".");
+}
+
+Json Session::dry_run(const std::string& method, const std::string& at, const std::string& body) {
+  const Answer answer = client().try_call(method, "/api/dry-run" + at.substr(strlen("/api")), body);
+  if (answer.status == 404 || answer.status == 405) return {};
+  if (answer.status != 200) client().fail(method, at, answer);
+  return answer.json();
+}
+
+void Session::confirm_dry_run(const Json& dry_run, const Json& warnings) {
+  if (!asks() && (quiet || format() == Format::json)) return;
+  for (const Json& line : warnings) std::cerr << printable(about(cell(line))) << "\n";
+  announce(text_at(dry_run, "summary"));
+  if (asks()) client().add_header("Tarry-Confirm: " + text_at(dry_run, "token"));
+}
+
+void Session::announce(const std::string& sentence) const {
+  const std::string announcement = printable(sentence);
   if (!asks()) return say(announcement);
   std::string answer;
   std::istringstream(ask(announcement + " Continue? [y/N] ")) >> answer;

@@ -41,8 +41,16 @@ class Session {
   /// agrees. `plan` returns words such as "close 3 connections", or "" if nothing is at stake. It
   /// is called only if its result will be shown.
   void confirm(const std::function<std::string()>& plan) const;
+  /// Makes the dry run of a request. Returns null if the broker is too old for that, or if the
+  /// object is missing, which the request itself then reports.
+  Json dry_run(const std::string& method, const std::string& at, const std::string& body);
+  /// Says the summary of that dry run after these warnings, and asks as confirm() does. After a
+  /// question, the next request does no more than the dry run has said.
+  void confirm_dry_run(const Json& dry_run, const Json& warnings);
 
  private:
+  void announce(const std::string& sentence) const;
+
   std::unique_ptr<Client> client_;
 };
 

@@ -10,7 +10,9 @@
 #include <iostream>
 
 #include "ctl/command.h"
+#include "ctl/retry_settings.h"
 #include "ctl/terminal.h"
+#include "tarrymq/broker/definition_words.h"
 #include "tarrymq/broker/json_syntax.h"
 #include "tarrymq/io/privacy.h"
 #include "tarrymq/runtime/text.h"
@@ -18,6 +20,9 @@
 
 namespace ctl {
 namespace {
+
+using tarry::definition_words::add_field_changes;
+using tarry::definition_words::label;
 
 struct DefinitionOptions {
   std::string file;
@@ -81,52 +86,10 @@ void export_definitions(Session& session, const VhostFilter& vhosts, const Defin
               " written to " + o.file);
 }
 
-/// Returns words such as "policy 'p' in vhost '/'" for an object that a dry run names.
-std::string object_label(const Json& object) {
-  const auto quoted = [&object](const char* key) { return "'" + text_at(object, key) + "'"; };
-  std::string kind = text_at(object, object.contains("component") ? "component" : "section");
-  std::ranges::replace(kind, '_', ' ');
-  std::string label;
-  if (object.contains("user")) {
-    label = kind + " of user " + quoted("user") +
-            (object.contains("exchange") ? " for exchange " + quoted("exchange") : "");
-  } else if (object.contains("source")) {
-    const Json arguments = at_path(object, "arguments");
-    label = "binding from " + quoted("source") + " to " + text_at(object, "destination_type") +
-            " " + quoted("destination") + " with key " + quoted("routing_key") +
-            (arguments.empty() ? "" : " and arguments " + json_line(arguments));
-  } else {
-    if (kind.ends_with("ies")) kind.replace(kind.size() - 3, 3, "y");
-    if (object.contains("section") && !object.contains("component") && kind.ends_with('s'))
-      kind.pop_back();
-    label = (kind.empty() ? "queue" : kind) + " " + quoted("name");
-  }
-  return label + (object.contains("vhost") ? " in vhost " + quoted("vhost") : "");
-}
-
-/// Adds words such as `priority 2 instead of 1` for each field that differs. Of a new object, it
-/// adds the fields that say something.
-void add_field_changes(const Json& before, const Json& after, bool is_new,
-                       const std::string& prefix, Json& words) {
-  const auto shown = [](const Json& value) { return value.is_null() ? "none" : json_line(value); };
-  Json keys = before.is_object() ? before : Json::object();
-  if (after.is_object()) keys.update(after);
-  for (const auto& item : keys.items()) {
-    const Json from = at_path(before, item.key()), to = at_path(after, item.key());
-    const std::string name = prefix + item.key();
-    if (to == "(hidden)")
-      words.push_back(is_new || from == "" ? name + " (hidden)" : "another " + name);
-    else if (name == "password_hash" && from == "(hidden)")
-      words.push_back("it would lose its password");
-    else if (is_new ? !to.empty() && to != false && to != "" : from != to)
-      words.push_back(name + " " + shown(to) + (is_new ? "" : " instead of " + shown(from)));
-  }
-}
-
 /// Says what policies and rules would do to a queue, or returns "".
 std::string queue_changes(const Json& queue) {
   const Json &before = queue.at("before"), &after = queue.at("after");
-  Json words = Json::array();
+  std::string words;
   const auto sources = [](const Json& state) {
     Json names;
     for (const char* key : {"policy", "operator_policy", "retry_rule"})
@@ -139,7 +102,7 @@ std::string queue_changes(const Json& queue) {
     add_field_changes(at_path(before, table), at_path(after, table), before.is_null(),
                       table == "retry" ? "retry " : "", words);
   }
-  return joined(words, ", ");
+  return words;
 }
 
 std::string holdings_text(const Json& holds) {
@@ -158,23 +121,19 @@ std::string holdings_text(const Json& holds) {
 
 void print_dry_run(const Json& answer) {
   const auto print = [](const std::string& line) { std::cout << printable(line) << "\n"; };
-  for (const Json& change : answer.at("changes")) {
-    const bool is_new = change.at("before").is_null();
-    Json words = Json::array();
-    add_field_changes(change.at("before"), change.at("after"), is_new, "", words);
-    print((is_new ? "would create " : "would change ") + object_label(change) +
-          (words.empty() ? "" : ": " + joined(words, ", ")));
-  }
+  for (const Json& change : answer.at("changes"))
+    print("would " + tarry::definition_words::change(change));
   for (const Json& queue : answer.at("queues")) {
     if (const std::string words = queue_changes(queue); !words.empty())
-      print(object_label(queue) + " would get " + words);
+      print(label(queue) + " would get " + words);
   }
   for (const Json& line : answer.at("skipped")) print("skipped or changed: " + cell(line));
   for (const Json& queue : answer.at("queues")) {
     if (queue.at("risks").empty()) continue;
-    print(object_label(queue) + " can lose messages: " + joined(queue.at("risks"), ", ") + "; " +
+    print(label(queue) + " can lose messages: " + joined(queue.at("risks"), ", ") + "; " +
           holdings_text(queue.at("holds")));
   }
+  for (const Json& line : at_path(answer, "departures")) print(cell(line));
 }
 
 void check_import(Session& session, const VhostFilter& vhost, const std::string& text,
@@ -204,13 +163,26 @@ void check_import(Session& session, const VhostFilter& vhost, const std::string&
   if (!as_json) session.say(summary);
 }
 
+/// A dry run costs as much as the import, so it is made only if somebody would read it.
+void confirm_import(Session& session, const std::string& at, const std::string& text,
+                    const std::string& plan) {
+  const bool is_read = session.asks() || (!session.quiet && session.format() != Format::json);
+  Json trial = is_read && !plan.empty() ? session.dry_run("POST", at, text) : Json();
+  if (trial.is_null()) return session.confirm([&] { return plan; });
+  trial["summary"] = "This will " + plan + ".";
+  session.confirm_dry_run(trial, session.asks()                     ? trial["warnings"]
+                                 : number_at(trial, "messages") > 0 ? trial["risks"]
+                                                                    : Json());
+}
+
 void import_definitions(Session& session, const VhostFilter& vhosts, const DefinitionOptions& o) {
   const std::string text = read_file(o.file);
   const Json definitions = parse_definitions(o.file, text);
   if (o.dry_run) return check_import(session, vhosts, text, o.strict);
   const std::string at = with_owner(session, path_in(vhosts, "definitions"));
-  session.confirm([&] { return import_plan(definitions, vhosts.name); });
+  confirm_import(session, at, text, import_plan(definitions, vhosts.name));
   const Json answer = with_bar(session, "import", "POST", at, text).json();
+  say_removed_messages(session);
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
   const std::string summary = skipped.empty()
                                   ? "imported all definitions"

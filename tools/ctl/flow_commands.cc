@@ -163,7 +163,7 @@ void add_flow_commands(CLI::App& app, Session& session) {
   add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
   add("flow_clear", "Removes the flow override, so that the arguments and the retry rule apply",
       [](Session& s, const FlowCall& call) {
-        s.client().remove(call.at("/flow"));
+        change_settings(s, "DELETE", call.at("/flow"), Json());
         say_lost_settings(s);
       });
 

@@ -35,17 +35,20 @@ void say_keys_without_effect(Session& session, const std::string& policy_path) {
 }
 
 /// Sets or removes a policy, and says what that does to queues.
-void change_policy(Session& session, const char* method, const std::string& at,
-                   const std::string& body, bool dry_run) {
-  Client& client = session.client();
-  // Any other broker would ignore the parameter, and make the change.
-  const Json overview = client.try_get("/api/overview", {{"columns", "product_version"}});
-  const bool has_dry_run = at_path(overview, "product_version") == tarry::kVersion;
-  if (dry_run && !has_dry_run)
-    throw Failure{kExitRefused, "--dry-run needs a broker of the same version as tarrymqctl"};
-  const Json preview =
-      has_dry_run ? client.call(method, at + "?dry_run=true", body).json() : Json();
-  if (!dry_run) client.call(method, at, body);
+void change_policy(Session& session, const char* method, const std::string& at, const Json& body,
+                   bool dry_run) {
+  Json preview;
+  if (dry_run) {
+    Client& client = session.client();
+    // Any other broker would ignore the parameter, and make the change.
+    const Json overview = client.try_get("/api/overview", {{"columns", "product_version"}});
+    if (at_path(overview, "product_version") != tarry::kVersion)
+      throw Failure{kExitRefused, "--dry-run needs a broker of the same version as tarrymqctl"};
+    preview =
+        client.call(method, at + "?dry_run=true", body.is_null() ? "" : json_line(body)).json();
+  } else {
+    change_settings(session, method, at, body, &preview);
+  }
   say_losses(session, preview, dry_run);
   for (const Json& one : at_path(preview, "skipped"))
     session.warn(text_at(one, "reason") + ": " + queues_text(one));
@@ -69,7 +72,7 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
                         {"definition", json_object("definition", o->definition)},
                         {"priority", o->priority},
                         {"apply-to", o->apply_to}};
-        change_policy(session, "PUT", path(base, vhost, o->name), json_line(body), o->dry_run);
+        change_policy(session, "PUT", path(base, vhost, o->name), body, o->dry_run);
         if (!o->dry_run) say_keys_without_effect(session, path(base, vhost, o->name));
       });
   add_required(*set, "name", o->name);
@@ -87,7 +90,7 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
       app, session, kPolicyGroup, is_operator ? "clear_operator_policy" : "clear_policy",
       is_operator ? "Removes an operator policy" : "Removes a policy",
       [=, &session](const std::string& vhost) {
-        change_policy(session, "DELETE", path(base, vhost, o->name), "", o->dry_run);
+        change_policy(session, "DELETE", path(base, vhost, o->name), Json(), o->dry_run);
       });
   add_required(*clear, "name", o->name);
   for (CLI::App* command : {set, clear})

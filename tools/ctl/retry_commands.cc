@@ -153,7 +153,7 @@ void clear_override(Session& session, const std::string& vhost, const ScheduleOp
   const std::string at = path("queues", vhost, o.queue) + "/retry";
   const Json before = session.client().try_get(at);
   const bool had_retries = has_retries(before);
-  session.client().remove(at);
+  change_settings(session, "DELETE", at, Json());
   say_lost_settings(session);
   if (const std::string dead = text_at(before, "override.dead_letter_queue"); !dead.empty())
     session.say("no more dead letters go to queue '" + dead +

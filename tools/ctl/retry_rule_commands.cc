@@ -129,10 +129,10 @@ void set_retry_rule(Session& session, const std::string& vhost, const RuleOption
   Json trial = body;
   trial["dry_run"] = true;
   const Json preview = put_settings(session, at, trial, {tarry::kRetryRows, tarry::kFlowRows});
-  Json rule = o.dry_run ? preview : session.client().send("PUT", at, body);
+  if (!o.dry_run) change_settings(session, "PUT", at, body);
   say_losses(session, preview, o.dry_run);
-  const bool replaced = rule.is_null();  // The broker then answers without a body.
-  if (replaced) rule = session.client().get(at);
+  const bool replaced = !o.dry_run && present.status == 200;
+  Json rule = o.dry_run ? preview : session.client().get(at);
   if (session.format() == Format::json) {
     if (!removed.empty()) session.say(removal_text(removed, rule, o.dry_run));
     return print_object(rule, Format::json);
@@ -165,7 +165,7 @@ void clear_retry_rule(Session& session, const std::string& vhost, const RuleOpti
   const std::string at = path("retry-rules", vhost, o.name);
   const std::string dead = text_at(session.client().try_get(at), "dead_letter_queue");
   const Json trial = session.client().call("DELETE", at + "?dry_run=true").json();
-  if (!o.dry_run) session.client().remove(at);
+  if (!o.dry_run) change_settings(session, "DELETE", at, Json());
   say_losses(session, trial, o.dry_run);
   if (o.dry_run) print_changes(trial);
   if (o.dry_run) return session.say("this was a dry run, and nothing was changed");

@@ -108,10 +108,34 @@ std::string setting_flags(SettingKeys keys) {
   return flags;
 }
 
+void say_removed_messages(Session& session) {
+  const std::string count = session.client().last_header("Tarry-Messages-Removed");
+  if (!count.empty() && session.format() != Format::json)
+    session.say("this has removed " + count + (count == "1" ? " message" : " messages"));
+}
+
+Json change_settings(Session& session, const char* method, const std::string& at, const Json& body,
+                     Json* dry_run) {
+  const std::string text = body.is_null() ? "" : json_line(body);
+  const Json trial = session.quiet && !session.asks() ? Json() : session.dry_run(method, at, text);
+  if (number_at(trial, "messages") > 0) session.confirm_dry_run(trial, at_path(trial, "risks"));
+  if (dry_run != nullptr) *dry_run = trial;
+  const Answer answer = session.client().try_call(method, at, text);
+  if (answer.status == 412) {
+    throw Failure{kExitRefused,
+                  "nothing was changed, because the change would now do more than you confirmed; "
+                  "repeat the command, with --yes if messages keep arriving"};
+  }
+  if (answer.status / 100 != 2) session.client().fail(method, at, answer);
+  say_removed_messages(session);
+  return answer.json();
+}
+
 Json put_settings(Session& session, const std::string& at, const Json& body,
                   std::initializer_list<SettingKeys> tables) {
   try {
-    return session.client().send("PUT", at, body);
+    return at_path(body, "dry_run") == true ? session.client().send("PUT", at, body)
+                                            : change_settings(session, "PUT", at, body);
   } catch (const Failure& failure) {
     throw with_flags(failure, tables);
   }
@@ -172,6 +196,7 @@ void print_changes(const Json& answer) {
               << " for " << queues_text(change) << "\n";
   }
   if (at_path(answer, "changes_truncated") == true) std::cout << "there would be more changes\n";
+  for (const Json& risk : at_path(answer, "risks")) std::cout << cell(risk) << "\n";
 }
 
 std::string settings_text(const Json& settings) {

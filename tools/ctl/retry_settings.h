@@ -31,7 +31,14 @@ void add_switch_option(CLI::App& command, const std::string& name, Json& body, c
 void add_setting_options(CLI::App& command, tarry::SettingKeys keys, Json& body);
 /// Returns a text such as "--limit, --rate, --paused".
 std::string setting_flags(tarry::SettingKeys keys);
-/// Sends settings with PUT. If the broker refuses one, the Failure calls it by its flag.
+/// Sends a change of a policy, a rule or an override. If messages would leave queues, it first says
+/// so in the broker's words, and asks on a terminal. `dry_run` gets the answer of Session::dry_run.
+Json change_settings(Session& session, const char* method, const std::string& at, const Json& body,
+                     Json* dry_run = nullptr);
+/// Says how many messages the last request has removed.
+void say_removed_messages(Session& session);
+/// Sends settings with PUT, in the same way unless the body asks for a dry run. If the broker
+/// refuses one, the Failure calls it by its flag.
 Json put_settings(Session& session, const std::string& at, const Json& body,
                   std::initializer_list<tarry::SettingKeys> tables);
 
