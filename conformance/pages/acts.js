@@ -197,12 +197,12 @@ check('a policy is added, changed and removed; one with retry keys is refused wi
   await dialog.locator('.problem').waitFor();
   await dialog.getByLabel('Name 1', { exact: true }).fill('max-length');
   await in_dialog(page, 'Apply').click();
-  await page.getByText('Policy applied').waitFor();
+  await page.getByText("Created the policy 'by-hand'").waitFor();
   const { definition } = await api.call('GET', 'policies/%2F/by-hand');
   equal(definition, { 'max-length': 500 }, 'definition');
   await button(page, 'Remove by-hand').click();
   await in_dialog(page, 'Remove').click();
-  await page.getByText('Policy by-hand was removed').waitFor();
+  await page.getByText('Removed the policy').waitFor();
 });
 
 check('a connection is closed with a reason', async (world) => {
@@ -247,11 +247,11 @@ check('the schedule of a live queue is overridden and given back', async (world)
   await dialog.getByLabel('First delay').fill('2m');
   await dialog.locator('.schedule').getByText('2m', { exact: true }).first().waitFor();
   await in_dialog(page, 'Apply').click();
-  await page.getByText('Override applied').waitFor();
+  await page.getByText('Set the retry override of').waitFor();
   equal((await world.api.call('GET', 'queues/%2F/orders/retry')).effective.min, 120000, 'first delay');
   await button(page, 'Remove the override').click();
   await in_dialog(page, 'Remove').click();
-  await page.getByText('Override removed').waitFor();
+  await page.getByText('Removed the retry override of').waitFor();
   equal((await world.api.call('GET', 'queues/%2F/orders/retry')).effective.min, 600000, 'first delay');
   none(troubles);
 });

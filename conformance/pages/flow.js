@@ -267,13 +267,11 @@ check('a retry rule has only flow settings, and names what it skips', {}, [], as
   await dialog(page).getByLabel('Queue rate').fill('10/s');
   await dialog(page).getByLabel('Breaker failures').fill('5');
   await looks_right(page, 'flow-dialog-rule');
-  await button(dialog(page), 'Review').click();
   await page.getByRole('region', { name: 'Skipped queues' }).getByText('breaker_failures').waitFor();
   await button(page, 'Save the rule').click();
   await button(page, 'Change paced').click();
   await dialog(page).getByLabel('show all settings').check();
   await dialog(page).getByLabel('Max probe pause').fill('1m');
-  await button(dialog(page), 'Review').click();
   await button(page, 'Save the rule').click();
   await page.locator('tr', { hasText: 'paced' }).getByText('Max probe pause 1m').waitFor();
   const { min, rate, breaker_failures } = await api.call('GET', 'retry-rules/%2F/paced');
@@ -308,7 +306,6 @@ check('a queue is protected after a preview, and the form keeps all of such a ru
   await dialog(page).getByLabel('Jitter').fill('10');
   equal(await dialog(page).getByLabel('Queue rate').count(), 0, 'fields that nobody asked for');
   await looks_right(page, 'flow-dialog-protect-rule');
-  await button(dialog(page), 'Review').click();
   await button(page, 'Save the rule').click();
   await page.locator('tr', { hasText: '^flowing$' }).getByText('Jitter 10 %').waitFor();
   equal(await api.call('GET', rule), { ...before, jitter: 10 }, 'the rule');

@@ -50,8 +50,7 @@ const PAGES = [
   ['dialog-retry-rule-dry-run', 'retries?tab=rules', 'text=^legacy', async (page) => {
     await page.getByRole('button', { name: 'Change legacy' }).click();
     await page.getByLabel('Pattern').fill('');
-    await page.getByRole('button', { name: 'Review' }).click();
-    await page.getByRole('button', { name: 'Save the rule' }).waitFor();
+    await page.getByRole('region', { name: 'Without a dead-letter exchange' }).scrollIntoViewIfNeeded();
   }],
   ['dialog-publish', at('queues', '/', 'orders'), 'text=Publish', (page) => page.getByRole('button', { name: 'Publish' }).click()],
   ['dialog-purge', at('queues', '/', 'orders'), 'text=Purge', (page) => page.getByRole('button', { name: 'Purge' }).click()],

@@ -301,7 +301,7 @@ check('an administrator with a token names an owner, even a namesake, and export
   await page.getByLabel('Owner').fill('guest');
   await shoot(page, 'oauth-import');
   await submit(page, 'Import');
-  await page.getByText('copy.json was imported').waitFor();
+  await page.getByText('Imported the definitions').waitFor();
   await until('the copy', async () => (await world.api.call('GET', 'shovels')).some((s) => s.name === 'copy' && s.owner === 'guest'));
   await publish(world.api);
   await visit(page, world.base, QUEUE + '?tab=messages');

@@ -232,8 +232,9 @@ check('an empty broker leads to a rule, and a running job is listed by name', as
   await page.getByText(broker.url.replace(':guest', ':PASSWORD')).waitFor();
   await press('Add a retry rule');
   await page.getByLabel('Name', { exact: true }).fill('all');
-  for (const name of ['In order', 'Long outages', 'Review', 'Save the rule']) await press(name);
-  await page.getByText('Retry rule all was saved').waitFor();
+  await page.getByLabel('Pattern').fill('.*');
+  for (const name of ['In order', 'Long outages', 'Save the rule']) await press(name);
+  await page.getByText(/Created the retry rule /).waitFor();
   const rule = await api.call('GET', 'retry-rules/%2F/all');
   equal([rule.breaker_failures, rule.group_by, rule.dead_letter_queue], [5, undefined, 'failed-messages'], 'the rule');
 

@@ -29,29 +29,22 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   await form.getByLabel('Name', { exact: true }).fill(MARKUP);
   await form.getByLabel('Pattern').fill('(');
   await form.locator('.schedule').waitFor();
-  await button(form, 'Review').click();
   await form.locator('.problem', { hasText: 'pattern' }).waitFor();
-  await page.waitForFunction(() => document.querySelector('dialog .problem').getBoundingClientRect().bottom < innerHeight);
   await form.getByLabel('Pattern').fill('^old\\.');
   await form.getByLabel('First delay').fill('7s');
   await form.locator('.schedule').getByText('14s', { exact: true }).waitFor();
-  await button(form, 'Review').click();
-  await top_dialog(page).getByText('The rule will cover 2 queues').waitFor();
+  await top_dialog(page).getByText('The rule covers 2 queues').waitFor();
   equal(await listed(page, 'Covered queues'), [`old.${MARKUP}`, 'old.lost'], 'covered queues');
   equal(await listed(page, 'Without a dead-letter exchange'), [`old.${MARKUP}`], 'queues that drop messages');
   equal(await listed(page, 'Dead letters reach no queue'), [`old.lost: its dead-letter exchange '${MARKUP}' does not exist`], 'missing exchanges');
   expect(/^old\.unique: .*deduplication/.test(await listed(page, 'Skipped queues')), 'the skipped queue is not named with its reason');
-  await button(top_dialog(page), 'Back').click();
   equal(await stored(), undefined, 'the rule after a dry run');
-  await page.waitForFunction(() => document.activeElement.textContent === 'Review …');
-  await page.keyboard.press('Enter');
   await button(page, 'Save the rule').click();
   await button(page, `Change ${MARKUP}`).click();
   equal(await form.getByLabel('Max delay').inputValue(), '5m', 'a stored duration');
   equal(await page.locator('.message.done').count(), 0, 'old messages over the dialog');
   await form.getByLabel('Max redeliveries').fill('0');
-  await button(form, 'Review').click();
-  await top_dialog(page).getByText('It replaces the rule of the same name').waitFor();
+  await top_dialog(page).getByText('This will change the retry rule').waitFor();
   await button(page, 'Save the rule').click();
   await page.locator('tr', { hasText: MARKUP }).getByText('Max redeliveries 0').waitFor();
   const { pattern, min, multiplier, max, limit } = await stored();
@@ -62,14 +55,14 @@ check('a retry rule is reviewed in a dry run, saved, changed and removed', async
   await page.getByRole('link', { name: MARKUP }).click();
   await button(page, `Remove ${MARKUP}`).click();
   await button(top_dialog(page), 'Remove').click();
-  await page.getByText('was removed').waitFor();
+  await page.getByText('Removed the retry rule').waitFor();
   equal(await stored(), undefined, 'the removed rule');
   equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'a name ran as script');
   for (const name of Object.keys(queues)) await api.call('DELETE', `queues/%2F/${encodeURIComponent(name)}`);
   none(troubles);
 });
 
-check('a rule and an override get a dead-letter queue, and a review names what a rule loses', async (world) => {
+check('a rule and an override get a dead-letter queue, and the dry run names what a rule loses', async (world) => {
   const { api, base } = world;
   await api.call('PUT', 'queues/%2F/kept', { arguments: { 'x-group-id': 'mine' } });
   await api.call('PUT', 'retry-rules/%2F/keeper', { pattern: '^kept$', min: 1000, jitter: 5 });
@@ -78,9 +71,7 @@ check('a rule and an override get a dead-letter queue, and a review names what a
   await button(page, 'Change keeper').click();
   await top_dialog(page).getByLabel('Dead-letter queue').fill('kept.dead');
   await top_dialog(page).getByLabel('Jitter').fill('');
-  await button(top_dialog(page), 'Review').click();
-  await page.getByText('The rule will lose').waitFor();
-  equal(await listed(page, 'Removed settings'), ['Jitter 5 %'], 'removed settings');
+  await page.getByText('The rule loses jitter 5.').waitFor();
   await button(page, 'Save the rule').click();
   await page.getByText('Dead-letter queue kept.dead').waitFor();
   await visit(page, base, 'queues/%2F/kept');
@@ -101,7 +92,7 @@ check('a rule and an override get a dead-letter queue, and a review names what a
 check('the dry run of a retry rule draws only a few of many names', async (world) => {
   const { page, troubles } = await page_of(world, 'maker');
   const names = Array.from({ length: 50000 }, (_, i) => `tenant.${i}`);
-  await page.route(/\/api\/retry-rules\/%2F\/legacy$/, async (route) => {
+  await page.route(/\/api\/dry-run\/retry-rules\/%2F\/legacy$/, async (route) => {
     const response = await route.fetch();
     await route.fulfill({ response, json: { ...await response.json(), queue_names: names,
       asking_for_no_limit: 300, queue_names_asking_for_no_limit: ['later'],
@@ -199,11 +190,10 @@ check('a queue shows each setting with its source, and a policy that takes its r
   await visit(page, base, 'policies');
   await button(page, 'Change sourced').click();
   await top_dialog(page).getByLabel('Value 2', { exact: true }).fill('false');
-  await button(top_dialog(page), 'Apply').click();
-  await top_dialog(page).getByText(/This takes .*retries.* from 1 queue, such as sourced/).waitFor();
+  await top_dialog(page).getByText(/This takes .*retries.* from 1 queue: sourced/).waitFor();
   equal((await api.call('GET', 'queues/%2F/sourced/settings')).retries, true, 'retries before the confirmation');
   await button(top_dialog(page), 'Apply').click();
-  await page.getByText('Policy applied').waitFor();
+  await page.getByText(/Changed the policy /).waitFor();
   equal((await api.call('GET', 'queues/%2F/sourced/settings')).retries, false, 'retries after it');
   await page.close();
   await api.call('DELETE', 'policies/%2F/sourced');
@@ -220,7 +210,6 @@ check('the form of a rule keeps and changes its type', async (world) => {
   await button(page, 'Change typed').click();
   equal(await top_dialog(page).getByLabel('Type').inputValue(), 'failed', 'the stored type');
   await top_dialog(page).getByLabel('Type').selectOption('all');
-  await button(top_dialog(page), 'Review').click();
   await button(page, 'Save the rule').click();
   await page.locator('tr', { hasText: 'Apply to quorum queues' }).getByText('Type all').waitFor();
   await page.close();

@@ -10,11 +10,12 @@ const { Api, seed } = require('./seed.js');
 
 const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
   'changes',
+  'policies',
 ]
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 /** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'changes'];
+const UNSEEDED = ['oauth', 'changes', 'policies'];
 
 async function main() {
   const words = process.argv.slice(2);

@@ -1,6 +1,6 @@
 // All settings of one queue, each with its source.
 import { path } from '../js/api.js';
-import { exact_duration } from '../js/format.js';
+import { exact_duration, value_text } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
@@ -12,9 +12,9 @@ const SOURCES = {
   rule: 'rule', policy: 'policy', operator_policy: 'operator policy',
 };
 
-function value_text(name, value) {
-  if (TIMES.includes(name) && value > 0) return exact_duration(value);
-  return value === '' ? '""' : String(value);
+function shown(name, value) {
+  if (TIMES.includes(name) && typeof value === 'number' && value > 0) return exact_duration(value);
+  return value === '' ? '""' : value_text(value);
 }
 
 function Source({ of: { source, source_name } }) {
@@ -34,7 +34,7 @@ export function QueueSettings({ vhost, name }) {
             <thead><tr><th scope="col">Setting</th><th scope="col">Value</th><th scope="col">Source</th></tr></thead>
             <tbody>${rows.map((row, i) => html`
               <tr key=${i} class=${row.reason && 'quiet'}><th scope="row">${row.setting}</th>
-                <td><span class="name wraps">${value_text(row.setting, row.value)}</span></td>
+                <td><span class="name wraps">${shown(row.setting, row.value)}</span></td>
                 <td><${Source} of=${row} />${row.reason && html`<div class="hint wraps">It has no effect, because it ${row.reason}.</div>`}</td></tr>`)}</tbody>
           </table>
         </div>`;

@@ -1,16 +1,17 @@
 // Retry rules: the list, and the form that shows a dry run before it saves a rule.
-import { del, get, may, path, put } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { Area, Check, Choice, Text, useForm } from '../js/form.js';
-import { count, many } from '../js/format.js';
+import { call, may, path } from '../js/api.js';
+import { Change, add, confirm_change, edit, to_delete, to_put } from '../js/change.js';
+import { ask, failed } from '../js/dialog.js';
+import { Area, Check, Choice, Text, Vhost, exact, useForm } from '../js/form.js';
+import { count } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
+import { own_vhost } from '../js/live.js';
 import { Count, Name } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { RecentChanges } from '../views/timeline.js';
-import { useVhosts } from '../views/exchanges.js';
-import { Coverage, Losses, Skipped } from './rule_coverage.js';
+import { Coverage, Skipped } from './rule_coverage.js';
 import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,
-  filled_in, flow_texts, retry_texts, retry_values, setting_text } from '../views/schedule.js';
+  as_stored, filled_in, flow_texts, retry_texts, retry_values, setting_text } from '../views/schedule.js';
 
 const rule_path = (rule) => path`retry-rules/${rule.vhost}/${rule.name}`;
 
@@ -31,31 +32,12 @@ const PRESETS = [
 
 const has_any = (rule, keys) => keys.some(([key]) => rule?.[key] !== undefined);
 
-/** Returns what the rule would cover, without changing anything. */
-const dry_run = (rule) => put(rule_path(rule), { ...rule, skipped: undefined, dry_run: true });
-
 const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== undefined).map(([key, label]) => html`
   <li key=${key}><span class="key">${label}</span> ${show(key, rule[key])}</li>`);
 const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, LISTED_KEYS, setting_text)}</ul>`;
 
-function Removed({ from, rule }) {
-  const lost = Object.fromEntries(Object.entries(from).filter(([key]) => rule[key] === undefined));
-  return has_any(lost, LISTED_KEYS) && html`
-    <section class="queue-names caution" aria-label="Removed settings"><header><h3>The rule will lose these settings</h3></header><${Settings} of=${lost} /></section>`;
-}
-
-/** The last step before a rule is saved. `replaced` is the existing rule of the same name, if there is one. */
-const Review = ({ close, rule, coverage, replaced }) => html`
-  <${Form} close=${close} action="Save the rule" cancel="Back" send=${() => put(rule_path(rule), rule)}>
-    <p tabindex="-1" data-first>The rule will cover <b>${many(coverage.queues, 'queue')}</b> and skip ${count(coverage.skipped.length)}. It also applies to matching queues that are declared later.
-      ${replaced && ` It replaces the rule of the same name, which covers ${many(replaced.queues, 'queue')}.`} Nothing has been changed yet.</p>
-    ${replaced && html`<${Removed} from=${replaced} rule=${rule} />`}
-    <${Coverage} of=${coverage} />
-  <//>`;
-
-function Edit({ close, vhost, rule }) {
-  const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost: rule?.vhost ?? vhost, name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
+function Edit({ rule }) {
+  const [v, change] = useForm({ vhost: rule?.vhost ?? own_vhost(), name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
     'apply-to': rule?.['apply-to'] ?? 'queues' });
   const [texts, change_texts, set_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
   const [flow, change_flow, set_flow] = useForm(flow_texts(rule));
@@ -72,24 +54,19 @@ function Edit({ close, vhost, rule }) {
     change_has({ retries: true, flow: has_any(flows, FLOW_KEYS) });
     set_dead(dead || 'failed-messages');
   };
-  const review = async () => {
-    const wanted = { ...v, priority: Number(v.priority), dead_letter_queue: dead.trim() || undefined,
-      except: except ? except.split('\n').filter(Boolean) : undefined, protects: rule?.protects,
-      ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) };
-    const [coverage, rules] = await Promise.all([dry_run(wanted), get(path`retry-rules/${v.vhost}`)]);
-    const replaced = rules.find((other) => other.name === v.name);
-    const saved = await ask(`Dry run of retry rule ${v.name}`, (back) => html`<${Review} close=${back} rule=${wanted} coverage=${coverage} replaced=${replaced} />`);
-    return saved ? wanted : false;
-  };
+  const request = () => (v.name === '' || (!rule && v.pattern === '') ? null : to_put(rule_path(v), {
+    pattern: v.pattern, 'apply-to': v['apply-to'], priority: exact(v.priority || '0'), dead_letter_queue: dead || undefined,
+    except: except ? except.split('\n').filter(Boolean) : undefined, protects: rule?.protects,
+    ...as_stored({ ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) }, rule) }));
   return html`
-    <${Form} close=${close} action="Review …" send=${review}>
+    <${Change} live action="Save the rule" request=${request} more=${(coverage) => html`<${Coverage} of=${coverage} />`}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required disabled=${Boolean(rule)} />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(rule)} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} is_name required disabled=${Boolean(rule)} />
+        <${Vhost} value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(rule)} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })}
-          hint="a regular expression such as ^orders; an empty one matches every queue" />
+        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required=${!rule}
+          hint="a regular expression such as ^orders; .* matches every queue" />
         <${DeadLetterField} value=${dead} onChange=${set_dead} />
       </div>
       ${!rule && html`<div class="presets" role="group" aria-label="Presets">${PRESETS.map(([name, hint, retries, flows]) => html`
@@ -113,39 +90,21 @@ function Edit({ close, vhost, rule }) {
     <//>`;
 }
 
-/** Opens the form for `rule`, or for a new rule in `vhost`. Resolves to true if the rule was saved. */
-export async function edit_rule(vhost, rule) {
-  const saved = await ask(rule ? `Retry rule ${rule.name}` : 'Add a retry rule', (close) => html`<${Edit} close=${close} vhost=${vhost} rule=${rule} />`);
-  if (saved) done(`Retry rule ${saved.name} was saved.`);
-  return Boolean(saved);
-}
+export const add_rule = () => add('Add a retry rule', html`<${Edit} />`);
+const change = (rule) => edit(`Change the retry rule ${rule.name}`, rule_path(rule), (old) => html`<${Edit} rule=${old} />`);
+const remove = (rule) => confirm_change(`Remove the retry rule ${rule.name}?`, 'Remove', to_delete(rule_path(rule)));
 
-const show_covered = (rule) => attempt(async () => {
-  const coverage = await dry_run(rule);
-  await ask(`Queues of retry rule ${rule.name}`, () => html`<${Coverage} of=${coverage} />`);
-});
+/** Only a dry run names the queues. */
+const show_covered = (rule) => call('PUT', `dry-run/${rule_path(rule)}`, { ...rule, skipped: undefined })
+  .then((coverage) => ask(`Queues of retry rule ${rule.name}`, html`<${Coverage} of=${coverage} />`), (error) => failed(error.message));
 const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, () => html`<${Skipped} of=${rule} />`);
 
 /** A number of queues, which is a button if there are any and `show` can name them. */
 const QueueCount = ({ of, label, show }) => (of > 0 && show
   ? html`<button class="plain name" aria-label="${count(of)} ${label}" onClick=${show}>${count(of)}</button>` : html`<${Count} of=${of} />`);
 
-/** `list.again` is set to a function that reloads the list. */
-export function RetryRules({ vhost, list }) {
+export function RetryRules({ vhost }) {
   const writes = may().policymaker;
-  const edit = async (rule) => { if (await edit_rule(rule.vhost, rule)) list.again?.(); };
-  const remove = async (rule) => {
-    let trial;
-    if (!await attempt(async () => { trial = await del(`${rule_path(rule)}?dry_run=true`); })) return;
-    const sure = await confirm({ title: `Remove retry rule ${rule.name}?`, action: 'Remove',
-      text: html`The rule covers ${many(rule.queues, 'queue')}.
-        ${rule.dead_letter_queue && html` It will no longer send their dead letters to <${Name}>${rule.dead_letter_queue}<//>, which stays.`}
-        ${has_any(rule, FLOW_KEYS) && ' They lose its flow settings at once, also for their backlog.'}
-        ${has_any(rule, RETRY_KEYS) && ' Unless another rule, an argument or an override gives them retries, they will requeue rejected '
-          + 'messages at once. Messages that are already waiting still come back at their due time.'}
-        <${Losses} of=${trial} />` });
-    if (sure && await attempt(() => del(rule_path(rule)), `Retry rule ${rule.name} was removed.`)) list.again?.();
-  };
   const covered = (rule) => writes && (() => show_covered(rule));
   const columns = [
     { key: 'name', label: 'Rule', sort: 'name', cell: (r) => html`<${Name}>${r.name}<//>` },
@@ -159,11 +118,11 @@ export function RetryRules({ vhost, list }) {
       cell: (r) => html`<${QueueCount} of=${r.without_dead_letter_exchange} label="without a dead-letter exchange in ${r.name}" show=${covered(r)} />` },
     { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues on which the rule, or one of its settings, has no effect',
       cell: (r) => html`<${QueueCount} of=${r.skipped.length} label="skipped by ${r.name}" show=${() => show_skipped(r)} />` },
-    { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => edit(r)}>Change …</button>
+    { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => change(r)}>Change …</button>
         <button class="small danger" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
   ];
   return html`
-    <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns} live_out=${list}
+    <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns}
       row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
       empty="There are no retry rules. A rule gives retries or flow settings to all queues whose names match a pattern, without changes to the programs that declare them." />
     ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}

@@ -32,12 +32,8 @@ function QueueNames({ title, note, entries, total = entries.length, detail, warn
 
 export const Skipped = ({ of }) => html`<${QueueNames} title="Skipped queues" entries=${of.skipped} detail=${(entry) => entry.reason} />`;
 
-export const Losses = ({ of }) => of.losses.map((loss) => html`
-  <${QueueNames} key=${loss.settings} title="Queues that lose settings" warns entries=${loss.queue_names} total=${loss.queues} note="They lose ${loss.settings}." />`);
-
 /** `of` is the answer of a dry run. The queues that would lose messages come first. */
 export const Coverage = ({ of }) => html`
-  <${Losses} of=${of} />
   <${QueueNames} title="Without a dead-letter exchange" warns entries=${of.queue_names_without_dead_letter_exchange}
     note="These queues drop a message when it exceeds the limit. The trash keeps it only for a time. To keep such messages, give the rule a dead-letter queue." />
   <${QueueNames} title="Dead letters reach no queue" warns entries=${of.unroutable_dead_letters}

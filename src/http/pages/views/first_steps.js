@@ -5,7 +5,7 @@ import { own_vhost, useLive, vhosts } from '../js/live.js';
 import { Panel } from '../js/parts.js';
 import { useStore } from '../js/use.js';
 import { declare_queue } from './declare_queue.js';
-import { edit_rule } from '../rules/retry_rules.js';
+import { add_rule } from '../rules/retry_rules.js';
 
 export function FirstSteps({ vhost, changed }) {
   useStore(vhosts);
@@ -20,7 +20,7 @@ export function FirstSteps({ vhost, changed }) {
         <li><b>Send a message</b><p>To try it without a program, make a queue and publish on its page.</p>
           <button class="primary" onClick=${() => declare_queue(vhost).then(changed)}>Make the first queue …</button></li>
         ${may().policymaker && html`<li><b>Let failures be retried</b><p>One rule gives many queues delays and a dead-letter queue.</p>
-          <button onClick=${() => edit_rule(own_vhost())}>Add a retry rule …</button></li>`}
+          <button onClick=${add_rule}>Add a retry rule …</button></li>`}
       </ol>
     <//>`;
 }

@@ -89,7 +89,6 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           ['Features', html`<${QueueFeatures} queue=${q} all />`],
           ['State', q.state],
           ['Policy', q.policy], ['Operator policy', q.operator_policy],
-          ['Policy settings', Object.keys(q.effective_policy_definition ?? {}).length > 0 && html`<${Table} of=${q.effective_policy_definition} />`],
           ['Retention', stream && retention_of(q)],
           ['Retries', !stream && html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
           ['Retry rule', q.retry_rule && html`<${RuleLink} name=${q.retry_rule} />`],

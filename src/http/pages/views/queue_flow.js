@@ -1,6 +1,7 @@
 // Why a queue holds messages back: its pause, its breaker and its flow settings. `flow` is the live answer of GET .../flow.
-import { del, path, put } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { path } from '../js/api.js';
+import { Change, act, confirm_change, edit, to_delete, to_put } from '../js/change.js';
+import { ask } from '../js/dialog.js';
 import { Text, useForm } from '../js/form.js';
 import { count, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
@@ -9,16 +10,15 @@ import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
-import { FLOW_KEYS, FlowFields, filled_in, flow_texts } from './schedule.js';
+import { FLOW_KEYS, FlowFields, as_stored, filled_in, flow_texts } from './schedule.js';
 
 const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
 const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
 
-function Pause({ close, q }) {
+function Pause({ q }) {
   const [v, change] = useForm({ note: '', length: '' });
-  const send = () => put(`${queue_path(q)}/pause`, filled_in({ note: v.note, duration: v.length }));
   return html`
-    <${Form} close=${close} action="Pause" send=${send}>
+    <${Change} live action="Pause" request=${() => to_put(`${queue_path(q)}/pause`, { note: v.note || undefined, ...filled_in({ duration: v.length }) })}>
       <p>The queue stops delivering, also after a restart. Publishes, acknowledgements, delays and TTLs go on.</p>
       <${Text} label="Note" hint="optional; tells others why" value=${v.note} onChange=${(note) => change({ note })} />
       <${Text} label="Duration" hint="such as 30m or 2h; empty: until somebody resumes it" value=${v.length} onChange=${(length) => change({ length })}
@@ -27,19 +27,13 @@ function Pause({ close, q }) {
 }
 
 /** Asks for a note and an end, and pauses the queue. */
-export async function pause(q, changed) {
-  if (!await ask(`Pause ${q.name}`, (close) => html`<${Pause} close=${close} q=${q} />`)) return;
-  done(`${q.name} was paused.`);
-  changed();
-}
+export const pause = (q) => ask(`Pause ${q.name}`, html`<${Pause} q=${q} />`);
 
-function remedy(q, data, changed) {
-  const resume = async () => { if (await attempt(() => put(`${queue_path(q)}/resume`), `${q.name} was resumed.`)) changed(); };
-  const close_breakers = async () => {
-    const sure = await confirm({ title: `Close the breakers of ${q.name}?`, action: 'Close them', danger: false,
-      text: 'The queue, its groups and its workers go at full speed again. If the outage goes on, failures count until a breaker opens again.' });
-    if (sure && await attempt(() => del(`${queue_path(q)}/breaker`), 'The breakers were closed.')) changed();
-  };
+function remedy(q, data) {
+  const resume = () => act(to_put(`${queue_path(q)}/resume`));
+  const close_breakers = () => ask(`Close the breakers of ${q.name}?`, html`
+    <${Change} live action="Close them" request=${() => to_delete(`${queue_path(q)}/breaker`)}>
+      <p>The queue, its groups and its workers go at full speed again. If the outage goes on, failures count until a breaker opens again.</p><//>`);
   // The causes are in the order in which the broker chooses its sentence.
   if (data.paused) return html`<button class="primary" onClick=${resume}>Resume</button>`;
   if (data.breaker.state === 'open' || data.workers_failing > 0) return html`<button onClick=${close_breakers}>Close the breaker …</button>`;
@@ -51,22 +45,22 @@ function remedy(q, data, changed) {
 }
 
 /** The broker's sentence on why the queue does not deliver, and what helps. */
-export function Held({ q, flow: { data }, failures, changed }) {
+export function Held({ q, flow: { data }, failures }) {
   const stuck = useStore(latest.attention)?.items.find((item) => item.kind === 'stuck' && item.queue === q.name && item.vhost === q.vhost);
   const is_urgent = data && !data.paused && (data.breaker.state === 'open' || (!data.rate_reached && data.groups_halted + data.groups_breaker_open + data.workers_failing > 0));
   const cause = is_urgent && failures?.causes.find((row) => row.breaker_since)?.cause;
   return html`
     <div role="status">
       ${data?.held && html`<div class="held ${is_urgent ? 'urgent' : ''}">
-        <div><p>${data.held}</p>${cause && html`<span class="error-text">${visible(cause)}</span>`}</div><div class="tools">${remedy(q, data, changed)}</div></div>`}
+        <div><p>${data.held}</p>${cause && html`<span class="error-text">${visible(cause)}</span>`}</div><div class="tools">${remedy(q, data)}</div></div>`}
       ${stuck && html`<div class="held urgent"><p>${visible(stuck.text)}</p><a href=${tab_link(q, { tab: 'unacked' })}>Show who holds what</a></div>`}
     </div>`;
 }
 
-function Override({ close, q, data }) {
+function Override({ q, data }) {
   const [texts, change] = useForm(flow_texts(data.override));
   return html`
-    <${Form} close=${close} action="Apply" send=${() => put(`${queue_path(q)}/flow`, filled_in(texts))}>
+    <${Change} action="Apply" request=${() => to_put(`${queue_path(q)}/flow`, as_stored(filled_in(texts), data.override))}>
       <p>These values apply at once, also to the backlog. An empty field keeps the value of the queue's arguments or its retry rule.</p>
       <${FlowFields} values=${texts} change=${change} inherited=${{ ...flow_texts(data.rule ?? data.policy), ...flow_texts(data.declared) }} />
     <//>`;
@@ -96,17 +90,10 @@ function State({ q, data }) {
   ]} />`;
 }
 
-export function QueueFlow({ q, flow, changed }) {
-  const change = async () => {
-    if (!await ask(`Flow settings of ${q.name}`, (close) => html`<${Override} close=${close} q=${q} data=${flow.data} />`)) return;
-    done('Override applied.');
-    changed();
-  };
-  const remove = async () => {
-    const sure = await confirm({ title: 'Remove the override?', action: 'Remove', danger: false,
-      text: "Only the flow settings of the queue's arguments and its retry rule will apply, also to the backlog." });
-    if (sure && await attempt(() => del(`${queue_path(q)}/flow`), 'Override removed.')) changed();
-  };
+export function QueueFlow({ q, flow }) {
+  const here = `${queue_path(q)}/flow`;
+  const change = () => edit(`Flow settings of ${q.name}`, here, (old) => html`<${Override} q=${q} data=${old} />`);
+  const remove = () => confirm_change('Remove the override?', 'Remove', to_delete(here), false);
   return html`<${Loaded} live=${flow}>${(data) => {
     const is_set = (key) => [data.rule, data.policy, data.declared, data.override].some((values) => (values?.[key] ?? null) !== null);
     const keys = FLOW_KEYS.filter(([key]) => is_set(key) || (key.startsWith('breaker') && data.effective.breaker_failures));

@@ -1,6 +1,6 @@
 // The retries of one queue: whether they are on, where each setting comes from, and the override.
-import { del, path, put } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { path } from '../js/api.js';
+import { Change, confirm_change, edit, to_delete, to_put } from '../js/change.js';
 import { useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
@@ -8,7 +8,7 @@ import { useLive } from '../js/live.js';
 import { Loaded, Name, Panel } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { DEAD_LETTER_KEY, DeadLetterField, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY, Schedule,
-  filled_in, has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
+  as_stored, has_first_delay, laid_over, retry_texts, retry_values, setting_text } from './schedule.js';
 
 export const RuleLink = ({ name }) => html`<${Name} to=${link(['retries'], { tab: 'rules', name })}>${name}<//>`;
 
@@ -29,24 +29,21 @@ function DropWarning({ data }) {
     name a dead-letter queue in a retry rule or in the override.</p>`;
 }
 
-const losing_queue = (data) => (data.override.dead_letter_queue ? ` The override will no longer send dead letters to ${data.override.dead_letter_queue}.` : '');
-
-function Override({ close, here, data, policy_limit }) {
+function Override({ here, data, policy_limit }) {
   const base = inherited(data);
   const [texts, change] = useForm({ ...(data.enabled ? {} : SUGGESTED_RETRY), ...retry_texts(data.override) });
   const [dead, set_dead] = useState(data.override.dead_letter_queue ?? '');
-  const dead_letter_queue = dead.trim() || undefined;
+  const dead_letter_queue = dead || undefined;
   return html`
-    <${Form} close=${close} action=${data.enabled ? 'Apply' : 'Turn on'} send=${() => put(here, { ...retry_values(texts), dead_letter_queue })}>
+    <${Change} live action=${data.enabled ? 'Apply' : 'Turn on'} request=${() => to_put(here, { ...as_stored(retry_values(texts), data.override), dead_letter_queue })}>
       <p>${data.enabled ? 'These values apply to future rejections. Messages that are already waiting keep their due times.'
         : 'From now on, a rejected message will wait before it is delivered again. Clients keep declaring the queue as they do today.'}
         ${' '}An empty field keeps the value of the queue's arguments or its retry rule, which is shown as a placeholder.</p>
       ${!dead_letter_queue && html`<${DropWarning} data=${data} />`}
       <${DeadLetterField} value=${dead} onChange=${set_dead} placeholder=${data.sources.dead_letter_queue === 'rule' ? data.effective.dead_letter_queue : ''} />
-      ${!dead_letter_queue && data.override.dead_letter_queue && html`<p class="caution">${losing_queue(data)}</p>`}
       <${RetryFields} values=${texts} inherited=${base} change=${change} needs_min=${!has_first_delay(base)} />
       ${policy_limit >= 0 && html`<p>A policy allows at most ${many(policy_limit, 'redelivery', 'redeliveries')}.</p>`}
-      <${Preview} texts=${laid_over(base, filled_in(texts))} policy_limit=${policy_limit} drops=${!dead_letter_queue && data.dead_letter_exchange === null} />
+      <${Preview} texts=${laid_over(base, retry_values(texts))} policy_limit=${policy_limit} drops=${!dead_letter_queue && data.dead_letter_exchange === null} />
     <//>`;
 }
 
@@ -85,30 +82,18 @@ const RetriesOff = ({ data, waiting }) => html`
   ${data.warnings.map((warning) => html`<p key=${warning}>${warning}</p>`)}
   ${waiting > 0 && html`<p>${many(waiting, 'message is', 'messages are')} still waiting and will come back when due.</p>`}`;
 
-/** `changed` is called after the override has changed. */
-export function QueueRetry({ vhost, name, q, changed }) {
+export function QueueRetry({ vhost, name, q }) {
   const here = path`queues/${vhost}/${name}/retry`;
   const live = useLive(here);
-  const reload = () => { live.again(); changed(); };
-  const change = async (data) => {
-    const form = (close) => html`<${Override} close=${close} here=${here} data=${data} policy_limit=${q.effective_policy_definition?.['delivery-limit']} />`;
-    if (!await ask(data.enabled ? 'Override the schedule' : `Turn retries on for ${name}`, form)) return;
-    done(data.enabled ? 'Override applied.' : 'Retries were turned on.');
-    reload();
-  };
-  const remove = async (data, turns_off) => {
-    const sure = await confirm(turns_off
-      ? { title: `Turn retries off for ${name}?`, action: 'Turn off', danger: false,
-        text: 'This removes the override. Rejected messages will be requeued at once, and those that are already waiting still come back at their due time.' + losing_queue(data) }
-      : { title: 'Remove the override?', action: 'Remove', danger: false, text: "Only the queue's arguments and its retry rule will apply to future rejections." + losing_queue(data) });
-    if (sure && await attempt(() => del(here), turns_off ? 'Retries were turned off.' : 'Override removed.')) reload();
-  };
+  const change = (data) => edit(data.enabled ? 'Override the schedule' : `Turn retries on for ${name}`, here,
+    (old) => html`<${Override} here=${here} data=${old} policy_limit=${q.effective_policy_definition?.['delivery-limit']} />`);
+  const remove = (turns_off) => confirm_change(turns_off ? `Turn retries off for ${name}?` : 'Remove the override?', turns_off ? 'Turn off' : 'Remove', to_delete(here), false);
   return html`
     <${Loaded} live=${live} missing="This queue does not exist.">${(data) => {
       const turns_off = data.enabled && !has_first_delay(inherited(data));
       const tools = html`
         ${data.enabled && html`<button onClick=${() => change(data)}>${has_override(data) ? 'Change the override …' : 'Override …'}</button>`}
-        ${has_override(data) && html`<button onClick=${() => remove(data, turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;
+        ${has_override(data) && html`<button onClick=${() => remove(turns_off)}>${turns_off ? 'Turn retries off …' : 'Remove the override …'}</button>`}`;
       return html`
         <div class="columns">
           ${data.enabled ? html`

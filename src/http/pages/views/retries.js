@@ -6,7 +6,7 @@ import { scope } from '../js/live.js';
 import { Panel, Tabs } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
 import { useStore } from '../js/use.js';
-import { RetryRules, edit_rule } from '../rules/retry_rules.js';
+import { RetryRules, add_rule } from '../rules/retry_rules.js';
 import { Preview, RetryFields } from './schedule.js';
 
 function Calculator() {
@@ -22,14 +22,8 @@ export function Retries() {
   const vhost = useStore(scope);
   const { search } = useStore(route);
   const tab = search.tab === 'calculator' ? search.tab : 'rules';
-  const rules = {};
-  const add_rule = async () => {
-    if (!await edit_rule(vhost || '/', null)) return;
-    if (tab === 'rules') rules.again?.();
-    else go(['retries']);
-  };
   return html`
-    <${Title} tools=${may().policymaker && html`<button onClick=${add_rule}>Add a retry rule …</button>`}>Retries<//>
+    <${Title} tools=${may().policymaker && html`<button onClick=${async () => await add_rule() && tab !== 'rules' && go(['retries'])}>Add a retry rule …</button>`}>Retries<//>
     <${Tabs} tabs=${[['rules', 'Rules'], ['calculator', 'Calculator']]} now=${tab} at=${(key) => link(['retries'], { tab: key })} />
-    ${tab === 'calculator' ? html`<${Calculator} />` : html`<${RetryRules} vhost=${vhost} list=${rules} />`}`;
+    ${tab === 'calculator' ? html`<${Calculator} />` : html`<${RetryRules} vhost=${vhost} />`}`;
 }

@@ -71,11 +71,13 @@ const TYPES = [['failed', 'failed: reject and lost consumers'], ['returned', 're
 export const DEAD_LETTER_KEY = ['dead_letter_queue', 'Dead-letter queue'];
 
 export const DeadLetterField = ({ value, onChange, placeholder = '' }) => html`
-  <${Text} label="Dead-letter queue" value=${value} onChange=${onChange} placeholder=${placeholder}
+  <${Text} label="Dead-letter queue" value=${value} onChange=${onChange} is_name placeholder=${placeholder}
     hint="keeps the dead letters of a queue that has no exchange for them; it is declared if it is missing" />`;
 
+/** Marks a cap that nobody has typed. It ends the growth of the suggested formula, and must not cut a list of delays. */
+const SUGGESTED_CAP = Symbol('suggested cap');
 /** What a form starts with when it turns retries on. */
-export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m' };
+export const SUGGESTED_RETRY = { min: '1s', multiplier: '2', max: '5m', [SUGGESTED_CAP]: '5m' };
 
 /** Returns the value of a setting as people read it. */
 export function setting_text(key, value) {
@@ -95,7 +97,8 @@ export const flow_texts = (values) => texts_of(FLOW_KEYS, values);
 export const has_first_delay = (settings) => settings.min !== undefined || settings.delays !== undefined;
 
 /** Whether a list of delays takes the place of this field. */
-const is_replaced = (texts, key) => ['min', 'multiplier'].includes(key) && Boolean(texts.delays?.trim());
+const is_replaced = (texts, key) => Boolean(texts.delays?.trim())
+  && (key === 'max' ? texts.max === texts[SUGGESTED_CAP] : ['min', 'multiplier'].includes(key));
 
 /** Lays one source of texts over another. The upper one decides between a first delay and a list. */
 export const laid_over = (lower, upper) => ({ ...lower, ...(upper.min === undefined ? {} : { delays: undefined }), ...upper });
@@ -105,6 +108,12 @@ export const filled_in = (texts) => Object.fromEntries(Object.entries(texts).map
 
 export const retry_values = (texts) => Object.fromEntries(Object.entries(filled_in(texts)).filter(([key]) => !is_replaced(texts, key)));
 
+/** Gives each setting whose text was not touched its stored value again, so that the broker sees no change in it. */
+export function as_stored(values, stored) {
+  const texts = texts_of(SETTING_KEYS, stored);
+  return Object.fromEntries(Object.entries(values).map(([key, text]) => [key, text === texts[key]?.trim() ? stored[key] : text]));
+}
+
 /** Returns the name of the queue argument for a retry setting. */
 export const argument_of = (key) => (key === 'limit' ? 'x-delivery-limit' : `x-delayed-retry-${key.replaceAll('_', '-')}`);
 
@@ -113,8 +122,9 @@ export const RetryFields = ({ values, change, inherited = {}, needs_min = false,
   <div class="row three">${keys.map(([key, label, hint]) => (key === 'type' ? html`
     <${Choice} key=${key} label=${label} hint=${hint} value=${values.type ?? ''} onChange=${(type) => change({ type })}
       options=${[['', inherited.type ? `not set: ${inherited.type}` : 'not set: reject and nack'], ...TYPES]} />` : html`
-    <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''} onChange=${(text) => change({ [key]: text })}
-      placeholder=${inherited[key] ?? ''} disabled=${is_replaced(values, key)} required=${needs_min && key === 'min' && values.type !== 'disabled'} />`))}
+    <${Text} key=${key} label=${label} hint=${hint} value=${is_replaced(values, key) ? '' : values[key] ?? ''}
+      onChange=${(text) => change({ [key]: text, ...(key === 'max' && { [SUGGESTED_CAP]: null }) })}
+      placeholder=${inherited[key] ?? ''} disabled=${key !== 'max' && is_replaced(values, key)} required=${needs_min && key === 'min' && values.type !== 'disabled'} />`))}
   </div>`;
 
 export const FlowFields = ({ values, change, inherited = {}, keys = FLOW_KEYS }) => html`
