@@ -345,14 +345,35 @@ void Link::save() {
   if (!wanted_.queue) shared_.host.save_shovel(wanted_, {});
 }
 
-const LinkStatus& Link::status() {
+/// The messages that a webhook has failed to deliver wait in its queue, where no link sees them.
+void Link::add_source_figures(LinkStatus& shown) const {
+  const LinkDefinition::End& source = wanted_.definition->source;
+  if (wanted_.queue || !source.place.queue || source.uris.size() != 1 || !source.is_local() ||
+      source.uris.front().vhost != wanted_.vhost)
+    return;
+  const auto queue = shared_.host.find_queue(wanted_.vhost, *source.place.queue);
+  if (!queue || queue->identity.type == QueueType::stream) return;
+  const QueueFigures& figures = queue->figures();
+  shown.backlog = figures[Figure::ready] + figures[Figure::delayed];
+  const bool is_broken = figures[Figure::breaker_open] > 0;
+  shown.is_failing = shown.is_failing || (is_broken && wanted_.definition->calls_url());
+  if (shown.waiting_for != "messages") return;
+  if (is_broken)
+    shown.waiting_for = "the next probe of its queue's open breaker";
+  else if (figures[Figure::delayed] > 0)
+    shown.waiting_for = "messages that are not due yet";
+}
+
+LinkStatus Link::status() {
   measure(monotonic_ms());
   status_.pending = ends_ ? ends_->source.held() : 0;
   const auto& left = wanted_.record.remaining;
   status_.remaining_unacked = left ? left : wanted_.definition->ends_after_count;
   status_.remaining = status_.remaining_unacked;
   if (status_.remaining) *status_.remaining -= std::min(*status_.remaining, status_.pending);
-  return status_;
+  LinkStatus shown = status_;
+  add_source_figures(shown);
+  return shown;
 }
 
 }  // namespace tarry::links

@@ -32,7 +32,7 @@ class Link {
   /// Reports whether all that is left is to delete its queue on a broker that has not answered.
   bool lingers() const { return cleanup_deletes_ && cleanup_failures_ > 0; }
   bool gone() const { return retired_ && !ends_ && !cleanup_deletes_; }
-  const LinkStatus& status();
+  LinkStatus status();
 
   /// A link that serves the readers of a queue connects only for them, unless it is eager.
   bool eager = true;
@@ -55,6 +55,7 @@ class Link {
   void end_cleanup(Ends& ends, int64_t now_ms);
   void warn_of_queue(const std::string& why) const;
   void measure(int64_t now_ms);
+  void add_source_figures(LinkStatus& shown) const;
   void save_progress();
   void save();
   void set_state(LinkStatus::State state, std::string reason = {});

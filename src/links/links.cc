@@ -57,7 +57,7 @@ class Engine final : public Links {
     loop_->run_and_wait([&] {
       reconcile();
       for (const auto& entry : links_) {
-        const LinkStatus& status = entry.second->status();
+        const LinkStatus status = entry.second->status();
         if (status.kind != kind || status.vhost != vhost ||
             name != (kind == LinkStatus::Kind::shovel ? status.name : status.id))
           continue;

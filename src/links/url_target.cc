@@ -88,6 +88,7 @@ void UrlTarget::on_done(Connections::iterator connection,
   } else if (answer) {
     on_answer(*request.message, *answer, sent_ms);
   } else {
+    run_.status.is_failing = true;
     source_.retry(*request.message, answer.error(), {});
   }
   run_.finishing ? run_.wake() : send_waiting();
@@ -103,13 +104,15 @@ void UrlTarget::on_unsent(Request request) {
   // No retry can help, so the link goes down and gives its messages back.
   if (std::ranges::all_of(request.tried, &Routes::Route::forbidden))
     return run_.fail(target + request.tried.front()->error);
+  run_.status.is_failing = true;
   source_.retry(*request.message, routes_.failure(request.tried), {});
 }
 
 void UrlTarget::on_answer(const Message& message, const HttpClient::Answer& answer,
                           int64_t sent_ms) {
   constexpr int kRefusalsMax = 10;
-  if (answer.status / 100 == 2) {
+  run_.status.is_failing = answer.status / 100 != 2;
+  if (!run_.status.is_failing) {
     ++run_.status.forwarded;
     refusals_ = 0;
     throttle(0, sent_ms);

@@ -51,13 +51,14 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void stat(bool is_use, Requester from, uint64_t token) override {
     tell<&AwakeQueue::stat>(is_use, from, token);
   }
-  void purge(Requester from, uint64_t token, std::function<void(Purged)> purged,
-             bool erase) override {
-    tell<&AwakeQueue::purge>(from, token, std::move(purged), erase);
+  void purge(Requester from, uint64_t token, std::function<void(Purged)> purged, bool erase,
+             uint64_t messages_max) override {
+    tell<&AwakeQueue::purge>(from, token, std::move(purged), erase, messages_max);
   }
   void sync(Requester from, uint64_t token) override { tell<&AwakeQueue::sync>(from, token); }
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase) override {
-    tell<&AwakeQueue::remove>(if_unused, if_empty, from, token, erase);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase,
+              uint64_t messages_max) override {
+    tell<&AwakeQueue::remove>(if_unused, if_empty, from, token, erase, messages_max);
   }
   void close_move(const Origin& origin) override { tell<&AwakeQueue::close_move>(origin); }
   void apply(QueueSettings settings) override { tell<&AwakeQueue::apply>(std::move(settings)); }
@@ -98,8 +99,9 @@ class ActorHandle final : public RoutedHandle<QueueActor> {
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done) override {
     tell<&AwakeQueue::list_groups>(std::move(query), std::move(done));
   }
-  void purge_group(std::string key, std::function<void(GroupAnswer)> done) override {
-    tell<&AwakeQueue::purge_group>(std::move(key), std::move(done));
+  void purge_group(std::string key, std::function<void(GroupAnswer)> done,
+                   uint64_t messages_max) override {
+    tell<&AwakeQueue::purge_group>(std::move(key), std::move(done), messages_max);
   }
   void close_breakers() override { tell<&AwakeQueue::close_breakers>(); }
   void note_feed_backlog(uint64_t count, uint64_t since_ms) override {

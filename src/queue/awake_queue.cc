@@ -175,10 +175,12 @@ void AwakeQueue::stat(bool is_use, Requester from, uint64_t token) {
 }
 
 void AwakeQueue::purge(Requester from, uint64_t token, const std::function<void(Purged)>& report,
-                       bool erase) {
+                       bool erase, uint64_t messages_max) {
   if (intake_.holds_commands())
-    return intake_.hold([=, this] { purge(from, token, report, erase); });
+    return intake_.hold([=, this] { purge(from, token, report, erase, messages_max); });
   const uint64_t purged = queue_.gone() ? 0 : held().messages();
+  if (purged > messages_max)
+    return answers_.reply_at_turn_end(from, token, {.error = queue_.grown_error()});
   if (!queue_.gone()) {
     queue_.refresh_time();
     const uint64_t removed_ms = queue_.now_ms();
@@ -203,12 +205,14 @@ void AwakeQueue::sync(Requester from, uint64_t token) {
   queue_.schedule();
 }
 
-void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase) {
+void AwakeQueue::remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase,
+                        uint64_t messages_max) {
   if (intake_.waits_for_room())
-    return intake_.hold([=, this] { remove(if_unused, if_empty, from, token, erase); });
+    return intake_.hold(
+        [=, this] { remove(if_unused, if_empty, from, token, erase, messages_max); });
   if (erase && queue_.ending()) erase_at_end();
   late_commands_.push_back(
-      {LateCommand::Kind::remove, from, token, {}, if_unused, if_empty, erase});
+      {LateCommand::Kind::remove, from, token, {}, if_unused, if_empty, erase, messages_max});
   queue_.schedule();
 }
 
@@ -331,10 +335,11 @@ void AwakeQueue::list_groups(GroupQuery query, std::function<void(GroupAnswer)> 
   start_group_listing(parts(), std::move(query), std::move(done));
 }
 
-void AwakeQueue::purge_group(std::string key, std::function<void(GroupAnswer)> done) {
+void AwakeQueue::purge_group(std::string key, std::function<void(GroupAnswer)> done,
+                             uint64_t messages_max) {
   if (queue_.gone()) return done(gone_answer<GroupAnswer>(queue_));
   queue_.refresh_time();
-  start_group_purge(parts(), std::move(key), std::move(done));
+  start_group_purge(parts(), std::move(key), messages_max, std::move(done));
 }
 
 void AwakeQueue::close_breakers() {

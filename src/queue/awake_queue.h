@@ -105,9 +105,11 @@ class AwakeQueue {
   void cancel(ConsumerId consumer, Requester from, uint64_t token, bool last_deliveries);
   void get(bool no_ack, Requester from, uint64_t token, bool peek, std::string host);
   void stat(bool is_use, Requester from, uint64_t token);
-  void purge(Requester from, uint64_t token, const std::function<void(Purged)>& report, bool erase);
+  void purge(Requester from, uint64_t token, const std::function<void(Purged)>& report, bool erase,
+             uint64_t messages_max);
   void sync(Requester from, uint64_t token);
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool erase,
+              uint64_t messages_max);
   void set_overdue(ConsumerId id, OverdueTags tags) {
     consumers_.set_overdue(id, tags);
     queue_.schedule();
@@ -135,7 +137,7 @@ class AwakeQueue {
   void search(SearchQuery query, std::function<void(SearchResult)> done);
   void erase(EraseOrder order, std::function<void(EraseOutcome)> done);
   void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
-  void purge_group(std::string key, std::function<void(GroupAnswer)> done);
+  void purge_group(std::string key, std::function<void(GroupAnswer)> done, uint64_t messages_max);
   void close_breakers();
   void await_trash(std::function<void(bool)> done) {
     dead_letters_.trash_way().await(std::move(done));
@@ -156,6 +158,7 @@ class AwakeQueue {
     uint64_t token = 0;
     ConsumerId consumer{};                     // of a cancel
     bool if_unused = false, if_empty = false, erase = false;  // of a remove
+    uint64_t messages_max = UINT64_MAX;                       // of a remove
   };
 
   QueueParts parts() {

@@ -18,8 +18,11 @@ void AwakeQueue::run_remove(const LateCommand& command) {
   } else if (command.if_empty &&
              (held().messages() > 0 || intake_.holds_commands() || would_lose_letters())) {
     reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
+  } else if (held().with_deliveries() + held().letters > command.messages_max) {
+    reply.error = queue_.grown_error();
   } else {
     reply.message_count = held().messages();
+    reply.unacked_count = held().unacked;
     if (command.erase) erase_at_end();
     begin_ending();
     if (!queue_.has_ended()) return answers_.reply_at_turn_end(command.from, command.token, reply);

@@ -36,7 +36,7 @@ void QueueHandle::park_given(std::vector<GivenMessage>, std::function<void(Waiti
 void QueueHandle::list_groups(GroupQuery, std::function<void(GroupAnswer)> done) {
   done(wrong_type<GroupAnswer>(identity));
 }
-void QueueHandle::purge_group(std::string, std::function<void(GroupAnswer)> done) {
+void QueueHandle::purge_group(std::string, std::function<void(GroupAnswer)> done, uint64_t) {
   done(wrong_type<GroupAnswer>(identity));
 }
 void QueueHandle::read_stream(StreamQuery, std::function<void(StreamPage)> done) {

@@ -51,6 +51,9 @@ struct LinkStatus {
   uint64_t returned = 0;   // attempts that were unroutable or nacked, or requests that failed
   uint64_t refused = 0;    // messages that the target will never accept
   double rate = 0;         // messages forwarded in a second
+  bool is_failing = false;  // The latest request of a webhook has failed, or its breaker is open.
+  /// The ready and waiting messages of its source, if that is a queue of the link's own vhost.
+  std::optional<uint64_t> backlog{};
 };
 
 }  // namespace tarry

@@ -24,6 +24,15 @@ inline bool is_holding(const LinkStatus& link) {
   return link.state == LinkStatus::State::running && link.blocked_status != "running";
 }
 
+/// Sums the state up in one word. The API's `state` cannot, because RabbitMQ's tools know too few.
+inline const char* health_of(const LinkStatus& link) {
+  if (link.paused) return "paused";
+  if (link.state == LinkStatus::State::starting) return "starting";
+  if (is_down(link)) return "down";
+  if (link.is_failing) return "failing";
+  return is_holding(link) ? "holding" : "running";
+}
+
 /// Returns the queue that a federation link fills, or the one that a shovel reads, or "".
 inline std::string queue_of(const LinkStatus& link) {
   return (is_federation(link) ? link.target : link.source).place.queue.value_or("");

@@ -63,6 +63,7 @@ struct QueueReply {
   uint64_t message_count = 0;     // stat: ready; purge and remove: messages taken; get: still ready
   uint64_t consumer_count = 0;    // stat
   const Delivery* got = nullptr;  // get: the message, null if empty. Lives for the call
+  uint64_t unacked_count = 0;     // remove: deliveries that end with the queue
 };
 
 /// Port: where a queue's answers go. Implemented by session's connections and by broker's

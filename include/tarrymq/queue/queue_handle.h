@@ -102,18 +102,19 @@ class QueueHandle {
   /// Answers with the numbers of ready messages and consumers. `is_use` restarts x-expires.
   virtual void stat(bool is_use, Requester from, uint64_t token) = 0;
   /// Answers when the purge is durable. `purged` is called at once, on the queue's shard. With
-  /// `erase`, nothing goes to the trash.
+  /// `erase`, nothing goes to the trash. It answers 412 if it would take more than `messages_max`.
   virtual void purge(Requester from, uint64_t token, std::function<void(Purged)> purged,
-                     bool erase = false) = 0;
+                     bool erase = false, uint64_t messages_max = UINT64_MAX) = 0;
   /// Answers when all earlier commands from the caller's shard are durable.
   virtual void sync(Requester from, uint64_t token) = 0;
   /// Deletes the queue, or answers 406 if `if_unused` or `if_empty` forbids that. Deleting cancels
   /// the consumers, discards the messages and calls DeadLetterSink::queue_removed. The answer has
   /// the number of ready and delayed messages. It comes before the removal of the definition is
   /// durable, so the broker has to wait for that itself. A queue that keeps jobs first moves its
-  /// messages to the trash, unless `erase` is set.
+  /// messages to the trash, unless `erase` is set. It answers 412 if the queue has more than
+  /// `messages_max` in all states together.
   virtual void remove(bool if_unused, bool if_empty, Requester from, uint64_t token,
-                      bool erase = false) = 0;
+                      bool erase = false, uint64_t messages_max = UINT64_MAX) = 0;
 
   /// Reports that the source of a move into this queue has durably dropped its copy.
   virtual void close_move(const Origin& origin) = 0;
@@ -149,7 +150,9 @@ class QueueHandle {
   // flow.h describes the arguments of these three.
   virtual void list_groups(GroupQuery query, std::function<void(GroupAnswer)> done);
   /// Removes the ready and waiting messages of a group, and answers when that is durable.
-  virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done);
+  /// `messages_max` is as in purge().
+  virtual void purge_group(std::string key, std::function<void(GroupAnswer)> done,
+                           uint64_t messages_max = UINT64_MAX);
   /// Closes the breakers of the queue and of all its groups.
   virtual void close_breakers() {}
 

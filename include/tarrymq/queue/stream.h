@@ -107,7 +107,7 @@ struct StreamReaderInfo {
   uint64_t overtaken = 0;  // how many it has lost to retention since an operator last moved it
 };
 
-/// An operator's change of a stream.
+/// An operator's change of a stream. A move beyond the stream's next offset is error 406.
 struct StreamChange {
   enum class Kind : uint8_t {
     move_reader,    // It creates the reader if there is none, and also moves a connected one.
@@ -117,13 +117,17 @@ struct StreamChange {
   } kind;
   std::string name{};
   StreamPoint to{};
+  bool is_dry_run = false;
 };
 
 /// It comes when the change is durable.
 struct StreamOutcome {
   uint64_t offset = 0;    // the new place, or the first offset after a trim
-  uint64_t messages = 0;  // that a trim has dropped
+  uint64_t messages = 0;  // that a trim has dropped, or that lie between the two places
   std::optional<PeerError> error{};
+  /// The place before the change, unless the reader is new. A forgotten one moves to the end.
+  std::optional<uint64_t> from{};
+  std::vector<std::string> overtaken{};  // those that a trim passes, as in "reader 'r'"
 };
 
 /// Makes a redrive of a stream copy a stretch of it. The messages stay in the stream.

@@ -48,6 +48,13 @@ inline constexpr char kTrashIsFull[] =
     "space of the disk";
 inline constexpr char kTooOldForTrash[] = "they were in the trash for longer than trash_max_age_ms";
 
+/// Estimates how many messages fit in this room, if `messages` of them have `body_bytes`.
+constexpr uint64_t fitting_in_trash(uint64_t room_bytes, uint64_t messages, uint64_t body_bytes) {
+  constexpr uint64_t kUsualHeaderBytes = 256, kSpareFraction = 10;
+  const uint64_t bytes_each = (messages == 0 ? 0 : body_bytes / messages) + kUsualHeaderBytes;
+  return (room_bytes - room_bytes / kSpareFraction) / bytes_each;
+}
+
 /// A deletion that has begun to move the messages of its queue to the trash.
 struct BegunDeletion {
   uint64_t removed_ms = 0;  // for undo_command(); 0 if it stands for several

@@ -44,9 +44,9 @@ class HollowQueue final : public QueueHandle {
   void get(bool, Requester, uint64_t, std::string_view) override {}
   void peek(Requester, uint64_t) override {}
   void stat(bool, Requester, uint64_t) override {}
-  void purge(Requester, uint64_t, std::function<void(Purged)>, bool) override {}
+  void purge(Requester, uint64_t, std::function<void(Purged)>, bool, uint64_t) override {}
   void sync(Requester, uint64_t) override {}
-  void remove(bool, bool, Requester, uint64_t, bool) override {}
+  void remove(bool, bool, Requester, uint64_t, bool, uint64_t) override {}
   void close_move(const Origin&) override {}
   void apply(QueueSettings) override {}
   void consumers(std::function<void(std::vector<ConsumerInfo>)>) override {}

@@ -52,7 +52,64 @@ void refuse_if_found(Core& core, Holders holders, const std::shared_ptr<LetterRe
   });
 }
 
+bool has_text(const FieldTable& table, std::string_view key, std::string_view text) {
+  const FieldValue* value = table.find(key);
+  return value && value->text() && *value->text() == text;
+}
+
+bool policy_names(const Policy& policy, const std::string& name, bool is_queue) {
+  const FieldTable& keys = policy.info.definition;
+  if (!is_queue)
+    return has_text(keys, "dead-letter-exchange", name) ||
+           has_text(keys, "alternate-exchange", name);
+  return (policy.rule && policy.rule->info.settings.dead_letter_queue == name) ||
+         (has_text(keys, "dead-letter-exchange", "") &&
+          has_text(keys, "dead-letter-routing-key", name));
+}
+
+bool dead_letters_to(const Vhost& vhost, const QueueEntry& entry, const std::string& name,
+                     bool is_queue) {
+  const DeadLetterWay way = dead_letter_way(entry);
+  if (!way.exchange) return false;
+  if (!is_queue) return *way.exchange == name;
+  if (way.exchange->empty()) return way.key && *way.key == name;
+  const auto target = vhost.find_queue(name);
+  return target && may_reach(vhost, way, *target);
+}
+
+void add_naming_rules(const Vhost& vhost, const std::string& name, bool is_queue,
+                      Dependents& found) {
+  for (const auto& one : vhost.retry_rules) {
+    if (is_queue && one.second->info.settings.dead_letter_queue == name)
+      found.rules.add(one.second->info.name);
+  }
+  for (const auto& one : vhost.policies) {
+    if (policy_names(*one.second, name, is_queue)) found.policies.add(one.second->info.name);
+  }
+}
+
 }  // namespace
+
+Dependents find_dependents(const Core& core, const std::string& vhost_name, const std::string& name,
+                           bool is_queue) {
+  Dependents found;
+  RegistryReader reader(core);
+  reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+    add_naming_rules(vhost, name, is_queue, found);
+    reader.each_queue_by_name(vhost, "", [&](const QueueEntry& entry) {
+      const QueueIdentity& queue = entry.identity();
+      if (queue.type == QueueType::holding || (is_queue && queue.name == name)) return;
+      if (dead_letters_to(vhost, entry, name, is_queue)) found.dead_lettering.add(queue.name);
+      const std::string* stream = entry.stream_source();
+      if (is_queue && stream && *stream == name) found.fed.add(queue.name);
+    });
+    if (is_queue) return;
+    reader.each(vhost.exchanges_by_name, [&](const auto& one) {
+      if (one.second->alternate() == name) found.alternating.add(std::string(one.first));
+    });
+  });
+  return found;
+}
 
 Result<void, PeerError> check_dead_letter_queue(const Vhost& vhost, const Login* login,
                                                 const std::string& queue,

@@ -8,6 +8,7 @@
 #include "broker/management/managers.h"
 #include "broker/policy/rule_changes.h"
 #include "broker/policy/rule_choice.h"
+#include "tarrymq/broker/management/queues.h"
 
 namespace tarry {
 
@@ -32,6 +33,10 @@ void provide_dead_letter_queue(Core& core, const Login& login, const std::string
 
 /// Returns true for such a queue. The caller holds the registry's lock.
 bool is_dead_letter_queue(const Vhost& vhost, const std::string& queue);
+
+/// Does what QueueOperations::dependents() does. It takes the lock itself.
+Dependents find_dependents(const Core& core, const std::string& vhost, const std::string& name,
+                           bool is_queue);
 
 /// Returns what the filter for this queue needs, so that each dead letter is judged by the queue in
 /// which it failed. That is null for any other queue, and for a user who may read everything.

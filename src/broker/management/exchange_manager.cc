@@ -383,6 +383,22 @@ class ExchangeManager final : public ExchangeOperations {
     in_vhost(core_, login, vhost, std::move(answer), &VhostFace::delete_exchange, name, if_unused);
   }
 
+  Result<void, PeerError> may_remove(const Login& login, const std::string& vhost,
+                                     const std::string& name) override {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto found = core_.registry.find_vhost(vhost);
+    if (!found) return no_vhost(vhost);
+    return VhostFace(core_, found).check_exchange_removal({&login, {}, {}}, name);
+  }
+
+  Result<void, PeerError> may_bind(const Login& login, const std::string& vhost,
+                                   const BindingSpec& binding) override {
+    const std::shared_lock lock(core_.registry.mutex);
+    const auto found = core_.registry.find_vhost(vhost);
+    if (!found) return no_vhost(vhost);
+    return VhostFace(core_, found).check_binding({&login, {}, {}}, binding);
+  }
+
   std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends) override {
     const std::string hash = ends.arguments_hash.value_or("");
     if (!hash.empty() && !scope.vhost.empty() && ends.source && ends.destination &&

@@ -123,13 +123,18 @@ class FlowManager final : public FlowOperations {
 
   void list_groups(QueueRequest of, GroupQuery query, Answer<GroupAnswer> answer) override {
     if (auto valid = check_group_key(query.key.value_or("*")); !valid) return answer(valid.error());
-    ask_groups(std::move(of), &QueueHandle::list_groups, std::move(query), answer);
+    ask_groups(std::move(of), answer, [query](QueueHandle& queue, GroupsAnswered done) {
+      queue.list_groups(query, std::move(done));
+    });
   }
 
-  void purge_group(QueueRequest of, std::string key, Answer<GroupAnswer> answer) override {
+  void purge_group(QueueRequest of, std::string key, Answer<GroupAnswer> answer,
+                   uint64_t messages_max) override {
     if (auto valid = check_group_key(key); !valid) return answer(valid.error());
-    ask_groups(std::move(of), &QueueHandle::purge_group, std::move(key),
-               once_in_force(core_, std::move(answer)));
+    ask_groups(std::move(of), once_in_force(core_, std::move(answer)),
+               [key, messages_max](QueueHandle& queue, GroupsAnswered done) {
+                 queue.purge_group(key, std::move(done), messages_max);
+               });
   }
 
   void put_exception(QueueRequest of, std::string key, GroupException exception,
@@ -143,6 +148,7 @@ class FlowManager final : public FlowOperations {
 
  private:
   using Lock = std::shared_lock<RegistryMutex>;
+  using GroupsAnswered = std::function<void(GroupAnswer)>;
 
   /// Answers with an error, or calls `work`, which must unlock before it calls the queue.
   template <class T>
@@ -158,15 +164,13 @@ class FlowManager final : public FlowOperations {
     });
   }
 
-  template <class Question>
-  void ask_groups(QueueRequest of,
-                  void (QueueHandle::*ask)(Question, std::function<void(GroupAnswer)>),
-                  Question question, const Answer<GroupAnswer>& answer) {
+  void ask_groups(QueueRequest of, const Answer<GroupAnswer>& answer,
+                  const std::function<void(QueueHandle&, GroupsAnswered)>& ask) {
     with_queue(std::move(of), Right::read, answer, [=](const QueueEntry& entry, Lock& lock) {
       const auto valid = check_has_groups(entry);
       lock.unlock();
       if (!valid) return answer(valid.error());
-      (*entry.handle.*ask)(question, [answer, keep = entry.handle](GroupAnswer found) {
+      ask(*entry.handle, [answer, keep = entry.handle](GroupAnswer found) {
         if (found.error) return answer(*found.error);
         answer(std::move(found));
       });

@@ -5,6 +5,7 @@
 #include "broker/management/getting.h"
 #include "broker/management/managers.h"
 #include "broker/moves/desk.h"
+#include "broker/moves/trashes.h"
 #include "broker/moves/wipe.h"
 #include "broker/policy/dead_letter_way.h"
 #include "broker/registry/in_force.h"
@@ -223,8 +224,26 @@ Answer<uint64_t> with_kept(std::shared_ptr<VhostFace::Removing> how,
                            Answer<RemovedMessages> answer) {
   return [how = std::move(how), answer = std::move(answer)](Result<uint64_t, PeerError> count) {
     if (!count) return answer(count.error());
-    answer(RemovedMessages{*count, how->kept, how->undo});
+    answer(RemovedMessages{*count, how->kept, how->undo, how->unacked});
   };
+}
+
+Result<void, PeerError> check_taking(const Core& core, const Login& login, const std::string& vhost,
+                                     const std::string& name, bool deletes) {
+  const std::shared_lock lock(core.registry.mutex);
+  const auto found = core.registry.find_vhost(vhost);
+  if (!found) return no_vhost(vhost);
+  const bool is_companion = is_companion_name(name);
+  const std::string queue = is_companion ? companion_owner(name) : name;
+  const Right right = deletes && !is_companion ? Right::configure : Right::read;
+  if (auto allowed = check_right(*found, &login, right, "queue", queue); !allowed) return allowed;
+  const auto entry = found->find_queue(queue);
+  if (!entry) return no_queue(name, vhost);
+  if (deletes && is_holding_name(name))
+    return bad_request(internal_queue(name, vhost).text +
+                       "; it is deleted together with its exchange");
+  if (!is_companion && entry->exclusive_owner != ConnectionId{}) return locked_queue(name, vhost);
+  return {};
 }
 
 class QueueManager final : public QueueOperations {
@@ -301,7 +320,8 @@ class QueueManager final : public QueueOperations {
   }
 
   void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
-              bool if_empty, Answer<RemovedMessages> answer, bool erase) override {
+              bool if_empty, Answer<RemovedMessages> answer, bool erase,
+              uint64_t messages_max) override {
     if (erase) answer = after_wipe_is_noted(core_, std::move(answer));
     name = meant_queue(core_.registry, vhost, name);
     if (is_companion_name(name)) {
@@ -318,7 +338,8 @@ class QueueManager final : public QueueOperations {
     if (!find(vhost, name))
       return answer_already_deleted(core_, definition::queue_key(vhost, name), answer,
                                     no_queue(name, vhost));
-    const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
+    const auto how =
+        std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase, messages_max});
     with_all_letters(
         core_, login, vhost, name, answer,
         [=, this] {
@@ -329,7 +350,7 @@ class QueueManager final : public QueueOperations {
   }
 
   void purge(const Login& login, std::string vhost, std::string name,
-             Answer<RemovedMessages> answer, bool erase) override {
+             Answer<RemovedMessages> answer, bool erase, uint64_t messages_max) override {
     if (erase) answer = after_wipe_is_noted(core_, std::move(answer));
     name = meant_queue(core_.registry, vhost, name);
     if (is_internal_queue_name(name))
@@ -339,10 +360,29 @@ class QueueManager final : public QueueOperations {
                                 " is a stream, which cannot be purged; to erase its old messages, "
                                 "POST to /api/queues/{vhost}/{stream}/trim"));
     }
-    const auto how = std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase});
+    const auto how =
+        std::make_shared<VhostFace::Removing>(VhostFace::Removing{erase, messages_max});
     with_all_letters(core_, login, vhost, name, answer, [=, this] {
       in_vhost(core_, login, vhost, with_kept(how, answer), &VhostFace::purge_queue_as, name, how);
     });
+  }
+
+  void may_take(const Login& login, std::string vhost, std::string name, bool deletes,
+                Answer<void> answer) override {
+    name = meant_queue(core_.registry, vhost, name);
+    if (auto allowed = check_taking(core_, login, vhost, name, deletes); !allowed)
+      return answer(allowed);
+    check_all_letters(core_, login, vhost, name, std::move(answer));
+  }
+
+  uint64_t room_in_trash(const QueueInfo& queue) override {
+    if (!queue.keeps_jobs || core_.trashes->why_closed(TrashKind::discarded)) return 0;
+    const std::string& owner = is_companion_name(queue.name) ? queue.owner : queue.name;
+    return core_.trashes->room_for({queue.vhost, owner}, TrashKind::discarded);
+  }
+
+  Dependents dependents(const std::string& vhost, const std::string& name, bool is_queue) override {
+    return find_dependents(core_, vhost, name, is_queue);
   }
 
   void get_messages(const Login& login, std::string vhost, std::string queue_name, uint32_t count,

@@ -184,6 +184,15 @@ void VhostFace::declare_exchange(const Actor& actor, ExchangeDeclare declare,
   tell(answer, {}, declare.durable ? Stored::not_yet : Stored::yes);
 }
 
+Result<void, PeerError> VhostFace::check_exchange_removal(const Actor& actor,
+                                                          const std::string& exchange) const {
+  if (exchange.empty()) return default_exchange_refused();
+  if (auto right = check(actor, Right::configure, "exchange", exchange); !right) return right;
+  if (!is_system_exchange(exchange)) return {};
+  return PeerError::access_refused("deletion of system " + exchange_named(exchange, name()) +
+                                   " not allowed");
+}
+
 void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, bool if_unused,
                                 VhostAnswer<void> answer) {
   exchange_name = without_line_ends(exchange_name);
@@ -192,13 +201,8 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
     lock.unlock();
     answer(std::move(error));
   };
-  if (exchange_name.empty()) return refuse(default_exchange_refused());
-  if (auto right = check(actor, Right::configure, "exchange", exchange_name); !right)
-    return refuse(right.error());
-  if (is_system_exchange(exchange_name)) {
-    return refuse(PeerError::access_refused(
-        "deletion of system " + exchange_named(exchange_name, name()) + " not allowed"));
-  }
+  if (auto allowed = check_exchange_removal(actor, exchange_name); !allowed)
+    return refuse(allowed.error());
   Exchange* exchange = vhost_->find_exchange(exchange_name);
   // An earlier deletion of this name may still be on its way to the disk.
   const Stored earlier = core_.stored(definition::exchange_key(name(), exchange_name));

@@ -76,8 +76,10 @@ class VhostFace final : public VhostPort {
   /// What only an operator can ask of a purge or a deletion, and learn from it.
   struct Removing {
     bool erase = false;
-    std::optional<uint64_t> kept{};  // These two are set before the answer, as in RemovedMessages.
+    uint64_t messages_max = UINT64_MAX;
+    std::optional<uint64_t> kept{};  // These are set before the answer, as in RemovedMessages.
     std::string undo{};
+    uint64_t unacked = 0;
 
     void note(const QueueHandle& queue, DeathReason reason, uint64_t count, uint64_t removed_ms) {
       if (!erase && queue.figures().keeps_jobs) kept = count;
@@ -99,6 +101,10 @@ class VhostFace final : public VhostPort {
   /// Checks the user's rights to publish with this exchange and key. The exchange need not exist.
   Result<void, PeerError> may_publish(const Login& login, std::string_view exchange,
                                       std::string_view routing_key);
+  /// The caller of these two holds the registry's lock.
+  Result<void, PeerError> check_binding(const Actor& actor, const BindingSpec& spec) const;
+  Result<void, PeerError> check_exchange_removal(const Actor& actor,
+                                                 const std::string& exchange) const;
   /// As declare_queue, but for names that only the broker may give (amq.gen-... from an export).
   void declare_queue_unchecked(const Actor&, QueueDeclare, VhostAnswer<QueueDeclared>);
 
@@ -143,7 +149,6 @@ class VhostFace final : public VhostPort {
   static bool locked_for(const QueueEntry& entry, const Actor& actor) {
     return entry.exclusive_owner != ConnectionId{} && entry.exclusive_owner != actor.connection;
   }
-  Result<void, PeerError> check_binding(const Actor& actor, const BindingSpec& spec) const;
   static bool is_bound(const Vhost& vhost, const BindingSpec& spec);
   Result<void, PeerError> check_dead_letter_rights(const Actor& actor,
                                                    const QueueDeclare& declare) const;

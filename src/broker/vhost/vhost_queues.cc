@@ -498,6 +498,7 @@ void VhostFace::delete_queue_as(const Actor& actor, std::string queue, bool if_u
         if (reply.error) return self->answer_deleted(its_name, 0, keys, Stored::yes, answer);
         how->note(*handle, DeathReason::deleted, handle->figures()[Figure::kept_by_deletion],
                   handle->figures()[Figure::deleted_ms]);
+        how->unacked = reply.unacked_count;
         if (earlier) how->note_earlier(*handle, *earlier);
         const Stored noted = self->core_.audit->note(
             kept.actor().login,
@@ -506,7 +507,7 @@ void VhostFace::delete_queue_as(const Actor& actor, std::string queue, bool if_u
         self->core_.audit->withdraw(intent);
         self->answer_deleted(its_name, reply.message_count, keys, noted, answer);
       });
-  handle->remove(if_unused, if_empty, desk->me(), token, how->erase);
+  handle->remove(if_unused, if_empty, desk->me(), token, how->erase, how->messages_max);
 }
 
 void VhostFace::answer_deleted(const std::string& queue, uint64_t messages,
@@ -552,7 +553,7 @@ void VhostFace::purge_queue_as(const Actor& actor, std::string queue, std::share
                                                         how->kept,
                                                         how->undo});
   };
-  (*entry)->handle->purge(desk->me(), token, note, how->erase);
+  (*entry)->handle->purge(desk->me(), token, note, how->erase, how->messages_max);
 }
 
 /// Judges an open connection again after its rights have changed.

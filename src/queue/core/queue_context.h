@@ -75,6 +75,10 @@ class QueueContext {
 
   std::string label(std::string_view rest = {}) const { return queue_label(identity).append(rest); }
   PeerError gone_error() const { return PeerError::not_found("no " + label()); }
+  /// Refuses a purge or a deletion that would take more than its caller has confirmed.
+  PeerError grown_error() const {
+    return PeerError::soft(412, label(" has more messages than were confirmed"));
+  }
   /// Do not use the handle once the queue is gone, because its holders may have released it.
   QueueHandle& handle() const { return *handle_; }
   /// Returns null if nobody holds the handle any more.

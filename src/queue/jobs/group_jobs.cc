@@ -5,6 +5,7 @@
 
 #include "queue/flow/flow.h"
 #include "queue/jobs/waiting_action.h"
+#include "tarrymq/queue/trash.h"
 
 namespace tarry {
 namespace {
@@ -78,12 +79,13 @@ class GroupListing final : public GroupJob {
       largest.insert(std::ranges::lower_bound(largest, *look, larger), std::move(*look));
       if (largest.size() > most) largest.pop_back();
     }
-    // Otherwise an operator could not find a paused key that has no messages.
+    // Otherwise an operator could not find a key that has its own settings and no messages.
     const auto& exceptions = queue_.flow->settings().exceptions;
-    if (!exceptions || query_.state != GroupState::paused) return true;
+    if (!exceptions) return true;
     for (const auto& [key, exception] : *exceptions) {
-      if (!exception.paused || largest.size() == most) continue;
-      if (GroupLook look = turns.look_at(key); size_of(look) == 0)
+      if (largest.size() == most) break;
+      GroupLook look = turns.look_at(key);
+      if (size_of(look) == 0 && look.state == query_.state.value_or(look.state))
         largest.push_back(std::move(look));
     }
     return true;
@@ -97,8 +99,8 @@ class GroupListing final : public GroupJob {
 /// The group is held meanwhile, or dropping a retry would let its successors go.
 class GroupPurge final : public GroupJob {
  public:
-  GroupPurge(const QueueParts& parts, std::string key, GroupsDone done)
-      : GroupJob(parts, std::move(done)), key_(std::move(key)) {}
+  GroupPurge(const QueueParts& parts, std::string key, uint64_t messages_max, GroupsDone done)
+      : GroupJob(parts, std::move(done)), key_(std::move(key)), messages_max_(messages_max) {}
 
  private:
   enum class State : uint8_t { sorting, waiting_ones, ready_ones, barrier };
@@ -109,15 +111,19 @@ class GroupPurge final : public GroupJob {
     if (state_ == State::waiting_ones || !groups.all_sorted()) return false;
     if (parts_.retries.has_undecided_from(asked_ms_)) return false;
     const GroupLook look = groups.turns().look_at(key_);
+    if (state_ == State::sorting && look.ready + look.delayed > messages_max_) {
+      answer_.error = queue_.grown_error();
+      return true;
+    }
     if (std::exchange(state_, State::ready_ones) == State::sorting && look.delayed > 0) {
       drop_waiting();
       return false;
     }
-    if (!left_) left_ = look.ready;  // Publishers must not keep the purge going.
+    if (!left_) begin_ready_ones(look.ready);
     if (!parts_.work.may_step()) return false;
     const uint64_t most = std::min<uint64_t>(*left_, kGroupStepsAtOnce);
     const uint64_t dropped = groups.take_ready(key_, most, [this](Lane& lane, const Run& run) {
-      parts_.dead_letters.end(lane, run, EndCause::purged);
+      parts_.dead_letters.purge_run(lane, run, answer_.removed_ms);
     });
     parts_.work.count_steps(dropped);
     answer_.purged += dropped;
@@ -129,7 +135,19 @@ class GroupPurge final : public GroupJob {
     return durable_;
   }
 
+  /// Their number is fixed, because publishers must not keep the purge going.
+  void begin_ready_ones(uint64_t ready) {
+    left_ = std::min(ready, messages_max_ - std::min(messages_max_, answer_.purged));
+    if (answer_.purged == 0) answer_.removed_ms = queue_.now_ms();
+    const QueueFigures& figures = queue_.figures();
+    const uint64_t fitting =
+        fitting_in_trash(parts_.dead_letters.room_in_trash(TrashKind::discarded),
+                         figures[Figure::ready], figures[Figure::ready_bytes]);
+    answer_.kept = std::max(answer_.kept, std::min(answer_.kept + *left_, fitting));
+  }
+
   void finish() override {
+    answer_.kept = std::min(answer_.kept, answer_.purged);
     if (queue_.flow)
       queue_.flow->with_groups([&](Groups& groups) { groups.turns().set_purging(key_, false); });
     again();
@@ -144,6 +162,8 @@ class GroupPurge final : public GroupJob {
     const auto dropped = [this, alive = weak_from_this()](const WaitingOutcome& outcome) {
       if (alive.expired()) return;
       answer_.purged += outcome.affected;
+      answer_.kept = outcome.kept;
+      answer_.removed_ms = outcome.removed_ms;
       answer_.error = outcome.error;
       state_ = State::ready_ones;
       again();
@@ -152,6 +172,7 @@ class GroupPurge final : public GroupJob {
   }
 
   const std::string key_;
+  const uint64_t messages_max_;
   const uint64_t asked_ms_ = queue_.now_ceil_ms();
   State state_ = State::sorting;
   std::optional<uint64_t> left_;
@@ -163,8 +184,10 @@ void start_group_listing(const QueueParts& parts, GroupQuery query, GroupsDone d
   parts.jobs.start(std::make_shared<GroupListing>(parts, std::move(query), std::move(done)));
 }
 
-void start_group_purge(const QueueParts& parts, std::string key, GroupsDone done) {
-  parts.jobs.start(std::make_shared<GroupPurge>(parts, std::move(key), std::move(done)));
+void start_group_purge(const QueueParts& parts, std::string key, uint64_t messages_max,
+                       GroupsDone done) {
+  parts.jobs.start(
+      std::make_shared<GroupPurge>(parts, std::move(key), messages_max, std::move(done)));
 }
 
 }  // namespace tarry

@@ -14,6 +14,7 @@ using GroupsDone = std::function<void(GroupAnswer)>;
 void start_group_listing(const QueueParts& parts, GroupQuery query, GroupsDone done);
 
 /// Removes the waiting and ready messages of a group, once the queue is sorted (flow-spec 41).
-void start_group_purge(const QueueParts& parts, std::string key, GroupsDone done);
+void start_group_purge(const QueueParts& parts, std::string key, uint64_t messages_max,
+                       GroupsDone done);
 
 }  // namespace tarry

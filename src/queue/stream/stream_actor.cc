@@ -116,8 +116,9 @@ void StreamActor::publish_figures() {
 
 // -- The end
 
-void StreamActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t token) {
-  removals_.push_back({from, token, if_unused, if_empty});
+void StreamActor::remove(bool if_unused, bool if_empty, Requester from, uint64_t token,
+                         uint64_t messages_max) {
+  removals_.push_back({from, token, if_unused, if_empty, messages_max});
   queue_.schedule();
 }
 
@@ -131,6 +132,8 @@ void StreamActor::run_remove(const Removal& removal) {
     reply.error = PeerError::precondition_failed(queue_.label(" in use"));
   } else if (removal.if_empty && reply.message_count > 0) {
     reply.error = PeerError::precondition_failed(queue_.label(" not empty"));
+  } else if (reply.message_count > removal.messages_max) {
+    reply.error = queue_.grown_error();
   } else {
     end();
   }

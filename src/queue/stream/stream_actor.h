@@ -48,7 +48,7 @@ class StreamActor final : public ShardActor {
   void refuse(const char* method, Requester from, uint64_t token);
   void stat(Requester from, uint64_t token);
   void sync(Requester from, uint64_t token);
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, uint64_t messages_max);
   void close_move(const Origin& origin);
   void apply(QueueSettings settings);
   QueueLook look();
@@ -68,6 +68,7 @@ class StreamActor final : public ShardActor {
     Requester from;
     uint64_t token;
     bool if_unused, if_empty;
+    uint64_t messages_max;
   };
 
   void run_jobs();
@@ -79,10 +80,14 @@ class StreamActor final : public ShardActor {
   /// Finds the offset of a point, which for a time needs a read. `done` gets only errors.
   void resolve(const StreamPoint& point, const Done& done, std::function<void(uint64_t)> then);
   void change_at(const StreamChange& change, uint64_t offset, const Done& done);
+  void trim(uint64_t offset, bool is_dry_run, const Done& done);
+  void forget_reader(const StreamChange& change, const Done& done);
+  void move_reader(const StreamChange& change, uint64_t offset, const Done& done);
+  StreamOutcome outcome_of_move(const KeptPlace* place, uint64_t offset);
   std::shared_ptr<StreamJob>* find_feed(const std::string& queue);
-  void move_feed(const std::string& queue, uint64_t offset, const Done& done);
+  void move_feed(const StreamChange& change, uint64_t offset, const Done& done);
   void start_feed(const FeedOrder& order, uint64_t offset, const Done& done);
-  void answer_when_stored(uint64_t offset, Done done);
+  void answer_when_stored(StreamOutcome outcome, Done done);
 
   // Each part may use only those above it.
   QueueContext queue_;

@@ -126,8 +126,8 @@ void StreamActor::resolve(const StreamPoint& point, const Done& done,
   });
 }
 
-void StreamActor::answer_when_stored(uint64_t offset, Done done) {
-  places_.store([offset, done = std::move(done)] { done({.offset = offset}); });
+void StreamActor::answer_when_stored(StreamOutcome outcome, Done done) {
+  places_.store([outcome = std::move(outcome), done = std::move(done)] { done(outcome); });
 }
 
 // -- Changes
@@ -141,39 +141,79 @@ void StreamActor::change_at(const StreamChange& change, uint64_t offset, const D
   using Kind = StreamChange::Kind;
   queue_.refresh_time();
   queue_.schedule();
-  if (change.kind == Kind::move_feed) return move_feed(change.name, offset, done);
-  if (change.kind == Kind::trim) {
-    contents_.begin_turn();
-    const uint64_t dropped = retention_.drop(contents_.count_before(offset));
-    const StreamOutcome outcome{contents_.log().first_offset(), dropped};
-    // A full disk may need the space before it can store anything.
-    if (queue_.disk_refuses()) return done(outcome);
-    return queue_.store.when_durable([outcome, done] { done(outcome); });
+  if (change.kind == Kind::trim) return trim(offset, change.is_dry_run, done);
+  if (change.kind == Kind::forget_reader) return forget_reader(change, done);
+  // Such a place would pass over messages that do not exist yet, and show no lag meanwhile.
+  if (const uint64_t next = contents_.log().next_offset(); offset > next) {
+    return done({.error = PeerError::precondition_failed(
+                     "offset " + std::to_string(offset) + " is beyond the end of " +
+                     queue_.label(", whose next message gets the offset ") + std::to_string(next) +
+                     "; to skip all present messages, give 'next'")});
   }
+  if (change.kind == Kind::move_feed) return move_feed(change, offset, done);
+  move_reader(change, offset, done);
+}
+
+void StreamActor::trim(uint64_t offset, bool is_dry_run, const Done& done) {
+  contents_.begin_turn();
+  const StreamLog& log = contents_.log();
+  const size_t stretches = contents_.count_before(offset);
+  StreamOutcome outcome{stretches == 0 ? log.first_offset()
+                                       : log.stretches()[stretches].first_offset};
+  outcome.messages = log.count_from(0) - log.count_from(outcome.offset);
+  for (const auto& [key, place] : places_.all()) {
+    if (place.kind != StreamPlaces::Kind::replay &&
+        log.count_from(place.offset) > log.count_from(outcome.offset))
+      outcome.overtaken.push_back(place.label());
+  }
+  if (is_dry_run) return done(outcome);
+  retention_.drop(stretches);
+  // A full disk may need the space before it can store anything.
+  if (queue_.disk_refuses()) return done(outcome);
+  queue_.store.when_durable([outcome, done] { done(outcome); });
+}
+
+StreamOutcome StreamActor::outcome_of_move(const KeptPlace* place, uint64_t offset) {
+  if (!place) return {.offset = offset};
+  const auto [low, high] = std::minmax(place->offset, offset);
+  const uint64_t between = contents_.log().count_from(low) - contents_.log().count_from(high);
+  return {.offset = offset, .messages = between, .from = place->offset};
+}
+
+void StreamActor::forget_reader(const StreamChange& change, const Done& done) {
   KeptPlace* place = places_.find(StreamPlaces::Kind::reader, change.name);
   const std::string reader = "reader '" + change.name + "' of " + queue_.label();
-  if (change.kind == Kind::forget_reader) {
-    if (!place) return done({.error = PeerError::not_found("no " + reader)});
-    if (!place->consumers.empty())
-      return done(
-          {.error = PeerError::soft(409, reader + " is connected; stop its consumers first")});
-    readers_.restart(*place);
-    places_.erase(*place);
-  } else if (place) {
+  if (!place) return done({.error = PeerError::not_found("no " + reader)});
+  if (!place->consumers.empty())
+    return done(
+        {.error = PeerError::soft(409, reader + " is connected; stop its consumers first")});
+  const StreamOutcome outcome = outcome_of_move(place, contents_.log().next_offset());
+  if (change.is_dry_run) return done(outcome);
+  readers_.restart(*place);
+  places_.erase(*place);
+  answer_when_stored(outcome, done);
+}
+
+void StreamActor::move_reader(const StreamChange& change, uint64_t offset, const Done& done) {
+  KeptPlace* place = places_.find(StreamPlaces::Kind::reader, change.name);
+  if (!place && find_feed(change.name)) {
+    return done(
+        {.error = PeerError::soft(
+             409,
+             "'" + change.name +
+                 "' is a fed queue and no reader; move it with --fed-queue, or below /feeds")});
+  }
+  if (auto full = place ? std::nullopt : places_.check_room())
+    return done({.error = std::move(full)});
+  const StreamOutcome outcome = outcome_of_move(place, offset);
+  if (change.is_dry_run) return done(outcome);
+  if (place) {
     places_.reset(*place, offset);
     readers_.restart(*place);
   } else {
-    if (find_feed(change.name)) {
-      return done(
-          {.error = PeerError::soft(
-               409,
-               "'" + change.name +
-                   "' is a fed queue and no reader; move it with --fed-queue, or below /feeds")});
-    }
-    if (auto full = places_.check_room()) return done({.error = std::move(full)});
     places_.add(StreamPlaces::Kind::reader, change.name, offset);
   }
-  answer_when_stored(offset, done);
+  answer_when_stored(outcome, done);
 }
 
 // -- Feeds
@@ -185,18 +225,21 @@ std::shared_ptr<StreamJob>* StreamActor::find_feed(const std::string& queue) {
 }
 
 /// The copies get other origins, because the queue would refuse those that it still remembers.
-void StreamActor::move_feed(const std::string& queue, uint64_t offset, const Done& done) {
+void StreamActor::move_feed(const StreamChange& change, uint64_t offset, const Done& done) {
+  const std::string& queue = change.name;
   auto* slot = find_feed(queue);
   if (!slot) {
     return done({.error = PeerError::not_found(queue_.label(" feeds no queue '") + queue + "'")});
   }
   const auto old = std::static_pointer_cast<StreamFeed>(*slot);
   KeptPlace& place = old->place();
+  const StreamOutcome outcome = outcome_of_move(&place, offset);
+  if (change.is_dry_run) return done(outcome);
   places_.reset(place, offset);
   places_.give_up_moves(place);
   const auto feed = std::make_shared<StreamFeed>(parts_, place, old->order());
   *slot = feed;
-  feed->start_when_stored([offset, done] { done({.offset = offset}); });
+  feed->start_when_stored([outcome, done] { done(outcome); });
 }
 
 void StreamActor::feed(FeedOrder order, Done done) {
@@ -212,7 +255,8 @@ void StreamActor::start_feed(const FeedOrder& order, uint64_t offset, const Done
   if (!queue) return done({});
   const std::string name = std::to_string(queue->id.value);
   KeptPlace* place = places_.find(StreamPlaces::Kind::feed, name);
-  if (place && !place->queue_name.empty()) return answer_when_stored(place->offset, done);
+  if (place && !place->queue_name.empty())
+    return answer_when_stored({.offset = place->offset}, done);
   if (!place) {
     if (auto full = places_.check_room()) return done({.error = std::move(full)});
     place = &places_.add(StreamPlaces::Kind::feed, name, offset);

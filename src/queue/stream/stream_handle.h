@@ -34,15 +34,16 @@ class StreamHandle final : public RoutedHandle<StreamActor> {
   void peek(Requester from, uint64_t token) override {
     tell<&StreamActor::refuse>("basic.get", from, token);
   }
-  void purge(Requester from, uint64_t token, std::function<void(Purged)>, bool) override {
+  void purge(Requester from, uint64_t token, std::function<void(Purged)>, bool, uint64_t) override {
     tell<&StreamActor::refuse>("queue.purge", from, token);
   }
   void stat(bool, Requester from, uint64_t token) override {
     tell<&StreamActor::stat>(from, token);
   }
   void sync(Requester from, uint64_t token) override { tell<&StreamActor::sync>(from, token); }
-  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool) override {
-    tell<&StreamActor::remove>(if_unused, if_empty, from, token);
+  void remove(bool if_unused, bool if_empty, Requester from, uint64_t token, bool,
+              uint64_t messages_max) override {
+    tell<&StreamActor::remove>(if_unused, if_empty, from, token, messages_max);
   }
   void close_move(const Origin& origin) override { tell<&StreamActor::close_move>(origin); }
   void apply(QueueSettings settings) override { tell<&StreamActor::apply>(std::move(settings)); }

@@ -234,6 +234,13 @@ struct FakeExchangeOperations : ExchangeOperations, virtual FakeState {
   void remove(const Login&, std::string, std::string, bool, Answer<void> answer) override {
     give(answer);
   }
+  Result<void, PeerError> may_remove(const Login&, const std::string&,
+                                     const std::string&) override {
+    return {};
+  }
+  Result<void, PeerError> may_bind(const Login&, const std::string&, const BindingSpec&) override {
+    return {};
+  }
   std::vector<BindingInfo> bindings(const Scope&, const BindingEnds& ends) override {
     std::vector<BindingInfo> out = binding_list;
     std::erase_if(out, [&](const BindingInfo& b) {
@@ -292,15 +299,20 @@ struct FakeQueueOperations : QueueOperations, virtual FakeState {
     give(answer, true);
   }
   void remove(const Login&, std::string, std::string name, bool, bool,
-              Answer<RemovedMessages> answer, bool) override {
+              Answer<RemovedMessages> answer, bool, uint64_t) override {
     deleted_queue = std::move(name);
     give(answer, RemovedMessages());
   }
-  void purge(const Login&, std::string, std::string name, Answer<RemovedMessages> answer,
-             bool) override {
+  void purge(const Login&, std::string, std::string name, Answer<RemovedMessages> answer, bool,
+             uint64_t) override {
     purged_queue = std::move(name);
     give(answer, RemovedMessages());
   }
+  void may_take(const Login&, std::string, std::string, bool, Answer<void> answer) override {
+    give(answer);
+  }
+  uint64_t room_in_trash(const QueueInfo&) override { return 0; }
+  Dependents dependents(const std::string&, const std::string&, bool) override { return {}; }
   void get_messages(const Login&, std::string, std::string, uint32_t count, GetMode mode, uint64_t,
                     Answer<std::vector<GotMessage>> answer) override {
     got_count = count, got_mode = mode;

@@ -158,8 +158,10 @@ class FakeHandle final : public QueueHandle {
 
   // Only the broker gives these commands.
   void peek(Requester, uint64_t) override { unexpected(); }
-  void purge(Requester, uint64_t, std::function<void(Purged)>, bool) override { unexpected(); }
-  void remove(bool, bool, Requester, uint64_t, bool) override { unexpected(); }
+  void purge(Requester, uint64_t, std::function<void(Purged)>, bool, uint64_t) override {
+    unexpected();
+  }
+  void remove(bool, bool, Requester, uint64_t, bool, uint64_t) override { unexpected(); }
   void close_move(const Origin&) override { unexpected(); }
   void apply(QueueSettings) override { unexpected(); }
   void consumers(std::function<void(std::vector<ConsumerInfo>)>) override { unexpected(); }
@@ -171,7 +173,9 @@ class FakeHandle final : public QueueHandle {
     unexpected();
   }
   void list_groups(GroupQuery, std::function<void(GroupAnswer)>) override { unexpected(); }
-  void purge_group(std::string, std::function<void(GroupAnswer)>) override { unexpected(); }
+  void purge_group(std::string, std::function<void(GroupAnswer)>, uint64_t) override {
+    unexpected();
+  }
   void count_causes(std::function<void(CauseCensus)>) override { unexpected(); }
   void search(SearchQuery, std::function<void(SearchResult)>) override { unexpected(); }
   void close_breakers() override { unexpected(); }

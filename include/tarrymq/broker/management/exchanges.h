@@ -48,6 +48,11 @@ class ExchangeOperations {
                        Answer<bool> answer) = 0;
   virtual void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
                       Answer<void> answer) = 0;
+  /// These two make the checks of remove(), and those of bind() and unbind().
+  virtual Result<void, PeerError> may_remove(const Login& login, const std::string& vhost,
+                                             const std::string& name) = 0;
+  virtual Result<void, PeerError> may_bind(const Login& login, const std::string& vhost,
+                                           const BindingSpec& binding) = 0;
   /// Includes the implicit binding of each queue to the default exchange, but for internal ones.
   virtual std::vector<BindingInfo> bindings(const Scope& scope, const BindingEnds& ends = {}) = 0;
   /// The answer is the properties_key.

@@ -43,7 +43,8 @@ class FlowOperations {
 
   // These three fail on a queue without groups, and for a key that no message can have.
   virtual void list_groups(QueueRequest of, GroupQuery query, Answer<GroupAnswer> answer) = 0;
-  virtual void purge_group(QueueRequest of, std::string key, Answer<GroupAnswer> answer) = 0;
+  virtual void purge_group(QueueRequest of, std::string key, Answer<GroupAnswer> answer,
+                           uint64_t messages_max = UINT64_MAX) = 0;
   virtual void put_exception(QueueRequest of, std::string key, GroupException exception,
                              Answer<void> answer) = 0;
 };

@@ -1,6 +1,7 @@
 #pragma once
 
 #include "tarrymq/broker/management.h"
+#include "tarrymq/broker/management/preview.h"
 
 namespace tarry {
 
@@ -65,6 +66,14 @@ struct RemovedMessages {
   /// By the trash, if the queue keeps jobs. It includes unacknowledged ones, which `count` lacks.
   std::optional<uint64_t> kept{};
   std::string undo{};  // the command that brings those back, or ""
+  uint64_t unacked = 0;  // the deliveries that have ended with a deleted queue
+};
+
+/// What sends messages to a queue or an exchange without being bound to it.
+struct Dependents {
+  NamedQueues rules, policies;
+  NamedQueues dead_lettering, fed;  // queues
+  NamedQueues alternating;          // the exchanges whose alternate exchange it is
 };
 
 class QueueOperations {
@@ -81,11 +90,21 @@ class QueueOperations {
   virtual void declare(const Login& login, std::string vhost, QueueDeclare declare,
                        Answer<bool> answer) = 0;
   /// A companion is only purged (retry-spec 21). With `erase`, nothing goes to the trash, and a
-  /// deleted queue takes its trash along.
+  /// deleted queue takes its trash along. `messages_max` is as in QueueHandle.
   virtual void remove(const Login& login, std::string vhost, std::string name, bool if_unused,
-                      bool if_empty, Answer<RemovedMessages> answer, bool erase = false) = 0;
+                      bool if_empty, Answer<RemovedMessages> answer, bool erase = false,
+                      uint64_t messages_max = UINT64_MAX) = 0;
   virtual void purge(const Login& login, std::string vhost, std::string name,
-                     Answer<RemovedMessages> answer, bool erase = false) = 0;
+                     Answer<RemovedMessages> answer, bool erase = false,
+                     uint64_t messages_max = UINT64_MAX) = 0;
+  /// Checks the user's rights as remove() does, or else as purge() and get_messages() do.
+  virtual void may_take(const Login& login, std::string vhost, std::string name, bool deletes,
+                        Answer<void> answer) = 0;
+  /// Returns how many bytes of the queue's messages its trash could keep now.
+  virtual uint64_t room_in_trash(const QueueInfo& queue) = 0;
+  /// It visits every queue of the vhost.
+  virtual Dependents dependents(const std::string& vhost, const std::string& name,
+                                bool is_queue) = 0;
   /// At most `count` messages, oldest first; what the mode says is done to all of them once they
   /// are out.
   virtual void get_messages(const Login& login, std::string vhost, std::string queue,
