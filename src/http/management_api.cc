@@ -288,6 +288,10 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
   const bool large = request->body.size() > kQuickBodyBytesMax;
   Work work = route->work;
   if (work == Work::taking && !large && get_only_looks(*request)) work = Work::listing;
+  // A dry run may visit many objects, although the change itself does not.
+  if (work == Work::quick && route->dry_run == DryRun::checked &&
+      (request->audit.is_dry_run || !request->confirm.empty()))
+    work = Work::survey;
   const bool is_change = request->method != Method::get && work != Work::listing;
   if (is_change && !count_change(*request)) {
     count_limit_hit(Limit::http_connections);

@@ -98,7 +98,8 @@ const List kLists[] = {
      "component vhost name value"},
     {"list_shovels", "Lists shovels and webhooks, and what each waits for", "shovels",
      ListScope::all_vhosts,
-     "vhost name state src_queue dest_uri forwarded pending waiting_for last_error reason",
+     "vhost name state health src_queue dest_uri forwarded pending backlog waiting_for last_error "
+     "reason",
      "dest_exchange dest_exchange_key dest_queue owner paused rate refused remaining returned "
      "src_exchange src_exchange_key src_uri warning",
      "vhost", "shovel_status"},
@@ -107,7 +108,7 @@ const List kLists[] = {
     {"list_federation_links", "Lists the links of federated queues, and what each waits for",
      "federation-links", ListScope::all_vhosts,
      "vhost queue upstream id status forwarded pending waiting_for error",
-     "last_error owner rate refused returned upstream_queue uri warning", "vhost",
+     "health last_error owner rate refused returned upstream_queue uri warning", "vhost",
      "federation_status"},
     {"list_global_parameters", "Lists global parameters", "global-parameters", ListScope::broker,
      "name value"},

@@ -3,6 +3,7 @@
 #include <absl/strings/str_replace.h>
 
 #include "tarrymq/broker/management/audit.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -60,6 +61,15 @@ std::string object_words(const Request& request) {
   std::string what(route.words.what);
   if (route.vhost_capture && !what.contains("{vhost}")) what += " in vhost {vhost}";
   return absl::StrReplaceAll(what, names);
+}
+
+std::string encoded_path(const Request& request) {
+  std::string path;
+  for (size_t i = 1; i < request.segments.size(); ++i)
+    add_listed(path, percent_encode(request.segments[i]), "/");
+  if (const std::string& name = request.route->query_capture; !name.empty())
+    path += "?" + name + "=" + percent_encode(request.captures.back());
+  return path;
 }
 
 std::string planned_summary(const Request& request, const std::optional<Json>& old) {

@@ -12,6 +12,8 @@ namespace tarry::http {
 
 /// Returns words such as "the queue 'orders' in vhost '/'".
 std::string object_words(const Request& request);
+/// Returns the request's path below /api/, for an undo.
+std::string encoded_path(const Request& request);
 std::string planned_summary(const Request& request, const std::optional<Json>& old);
 std::string done_summary(const Request& request, const std::optional<Json>& old);
 /// Returns a sentence for each stored field that the body gives another value, without secrets.

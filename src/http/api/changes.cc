@@ -29,8 +29,9 @@ Responder intercepted(const Responder& request, std::function<void(Response)> th
   return Responder(std::make_shared<InterceptingSink>(request, std::move(then)));
 }
 
-std::string etag_of(const Json& value) {
-  return absl::StrCat("\"", absl::Hex(stable_hash(json_text(value))), "\"");
+std::string etag_of(const ShownValue& shown) {
+  const std::string all = json_text(or_null(shown.value)) + shown.version;
+  return absl::StrCat("\"", absl::Hex(stable_hash(all)), "\"");
 }
 
 /// What a dry run has shown. It is no secret, because the caller may make the change without it.
@@ -66,15 +67,6 @@ Response with_fields(Response response, const Json& fields) {
   Response out = Response::json(all);
   out.headers = std::move(response.headers);
   return out;
-}
-
-std::string encoded_path(const Request& request) {
-  std::string path;
-  for (size_t i = 1; i < request.segments.size(); ++i)
-    add_listed(path, percent_encode(request.segments[i]), "/");
-  if (const std::string& name = request.route->query_capture; !name.empty())
-    path += "?" + name + "=" + percent_encode(request.captures.back());
-  return path;
 }
 
 /// A route that does not know the parameter must not make the change that it was to try out.
@@ -157,7 +149,7 @@ std::optional<Response> Changes::Guarded::failed_precondition() const {
     return Response::error(old_.status == 403 ? 403 : 500, "not_readable", "cannot read " + what);
   const bool exists = !old_.value->is_null();
   if (wants_new && exists) return outdated("exists", what + " exists already");
-  if (request.if_match.empty() || request.if_match == etag_of(*old_.value) ||
+  if (request.if_match.empty() || request.if_match == etag_of(old_) ||
       (request.if_match == "*" && exists))
     return std::nullopt;
   return outdated("stale", what + (exists ? " was changed" : " was deleted") + " in the meantime");
@@ -167,9 +159,8 @@ uint64_t Changes::Guarded::hash_of_request() const {
   const Request& request = *request_;
   QueryPairs query = request.query;
   std::erase_if(query, [](const auto& parameter) { return parameter.first == "dry_run"; });
-  return stable_hash(
-      json_text(Json::array({request.method_text, request.segments, request.captures, query,
-                             stable_hash(request.body), or_null(old_.value)})));
+  return stable_hash(json_text(Json::array({request.method_text, request.segments, request.captures,
+                                            query, stable_hash(request.body), etag_of(old_)})));
 }
 
 Token Changes::Guarded::token_of(const Report& report) const {
@@ -292,7 +283,7 @@ std::shared_ptr<void> Changes::claim(const Request& request) {
 void Changes::get_with_etag(const Route& put, std::shared_ptr<Request> request,
                             Responder responder) {
   shown_.read(put, *request, [request, responder](const ShownValue& shown) {
-    const std::string etag = shown.value ? etag_of(*shown.value) : "";
+    const std::string etag = shown.value ? etag_of(shown) : "";
     responder.go_on_later([=] {
       request->route->handler(request, intercepted(responder, [=](Response response) {
                                 if (!etag.empty()) response.headers.emplace_back("ETag", etag);

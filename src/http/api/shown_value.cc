@@ -22,6 +22,12 @@ std::optional<Json> value_in(const Audit& row, const Response& shown) {
   return value;
 }
 
+std::string version_of(const Response& shown) {
+  const auto found = std::ranges::find_if(
+      shown.headers, [](const auto& header) { return header.first == kVersionHeader; });
+  return found == shown.headers.end() ? "" : found->second;
+}
+
 class CallingSink final : public Responder::Sink {
  public:
   explicit CallingSink(std::function<void(Response)> then) : then_(std::move(then)) {}
@@ -47,8 +53,10 @@ void ShownValues::read(const Route& route, const Request& request,
   if (match.route == nullptr) return then({});
   get->captures = std::move(match.captures);
   if (!match.route->query_capture.empty()) get->captures.push_back(request.capture(captures));
-  const Responder to = reader_.adopt(Responder(std::make_shared<CallingSink>(
-      [row, then](const Response& shown) { then({value_in(row, shown), shown.status}); })));
+  const Responder to =
+      reader_.adopt(Responder(std::make_shared<CallingSink>([row, then](const Response& shown) {
+        then({value_in(row, shown), shown.status, version_of(shown)});
+      })));
   to.go_on_later([shows = match.route, get, to] { shows->handler(get, to); });
 }
 

@@ -13,7 +13,11 @@ struct ShownValue {
   /// It is null if there is no such object, and absent if the answer does not tell.
   std::optional<Json> value;
   int status = 0;  // of the GET, or 0 if the route has none
+  std::string version{};  // its kVersionHeader
 };
+
+/// A GET sends this header if its object can change in ways that the value does not show.
+inline constexpr const char* kVersionHeader = "Tarry-Version";
 
 /// Reads these values with the caller's rights. Any thread may use it.
 class ShownValues {

@@ -1,9 +1,12 @@
 // A queue's flow settings, pause, breakers and groups.
+#include "http/api/change_words.h"
 #include "http/api/common.h"
 #include "http/failures/lost_settings.h"
+#include "http/failures/removals.h"
 #include "http/json/filter_json.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/monitor/concerns.h"
 #include "tarrymq/queue/setting_table.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/text.h"
@@ -243,13 +246,41 @@ void get_group(Context& context, std::shared_ptr<Request> request, Responder res
       }));
 }
 
+Response foresee_group_purge(Context& context, Request& request, const GroupLook& group) {
+  const auto queue = context.broker.queues->find(request.capture(0), request.capture(1));
+  if (!queue) return Response::not_found();
+  const uint64_t messages = group.ready + group.delayed;
+  Report& report = request.report;
+  report.facts = queue->id;
+  report.summary = "This will purge " + counted(messages, "message", "messages") + " (" +
+                   counted(group.ready, "ready, ", "ready, ") +
+                   counted(group.delayed, "waiting or planned", "waiting or planned") + ") from " +
+                   object_words(request) + ".";
+  foresee_trash(context, request, *queue, messages);
+  note_unacked(report, group.unacked);
+  return Response::no_content();
+}
+
 void purge_group(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (request->audit.is_dry_run) {
+    const auto describe = [&context, request, responder](const GroupAnswer& found) {
+      responder.send(foresee_group_purge(context, *request,
+                                         found.groups.empty() ? GroupLook() : found.groups[0]));
+    };
+    return context.broker.flows->list_groups(queue_request(*request), {.key = request->capture(2)},
+                                             answer_later<GroupAnswer>(responder, describe));
+  }
   context.broker.flows->purge_group(
       queue_request(*request), request->capture(2),
-      answer_by(std::move(responder), [request](const GroupAnswer& done) {
-        request->audit.count = done.purged;
-        return Response::json({{"message_count", done.purged}});
-      }));
+      answer_by(std::move(responder),
+                [request](const GroupAnswer& done) {
+                  request->audit.count = done.purged;
+                  request->report.summary =
+                      "Purged " + counted(done.purged, "message", "messages") + " from " +
+                      object_words(*request) + "." + trash_in_words(done.purged, done.kept);
+                  return Response::json({{"message_count", done.purged}});
+                }),
+      confirmed_messages(*request));
 }
 
 }  // namespace
@@ -286,14 +317,21 @@ void add_flow_routes(Router& router, Context& context) {
   add(kGet, queue + "groups", list_groups, "Lists the groups with the most messages")
       .on(Work::listing)
       .query({{"count", Field::integer}, "state"});
+  const char* own_settings = "the settings of the group {key} of the queue {queue}";
   add(kGet, group, get_group, "Shows a group");
   add(kPut, group, change_exception, "Gives a group its own limit or rate, or pauses it")
       .strict_body(fields_of(kExceptionRows))
-      .audit(exception);
-  add(kDelete, group, change_exception, "Removes a group's exception").audit(exception);
+      .audit(exception)
+      .says({own_settings, "set", "Set"});
+  add(kDelete, group, change_exception, "Removes a group's exception")
+      .audit(exception)
+      .says({own_settings, "remove", "Removed"})
+      .undone_by_put();
   add(kDelete, queue + "group/contents?key", purge_group, "Purges its ready and waiting messages",
       "200")
-      .audit({"queue", "purge", "purged # of the group '{}'"});
+      .audit({"queue", "purge", "purged # of the group '{}'"})
+      .says({"the group {key} of the queue {queue}"})
+      .dry_run(DryRun::checked);
 }
 
 }  // namespace tarry::http

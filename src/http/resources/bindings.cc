@@ -36,6 +36,9 @@ struct Pair {
         destination(to_queue ? request.capture(2) : exchange_of_path(request.capture(2))),
         destination_is_queue(to_queue) {}
   BindingEnds ends() const { return {source, destination, destination_is_queue}; }
+  std::string destination_in_words() const {
+    return (destination_is_queue ? "queue '" : "exchange '") + destination + "'";
+  }
 };
 
 bool end_exists(Context& context, const std::string& vhost, const std::string& name, bool queue) {
@@ -43,12 +46,55 @@ bool end_exists(Context& context, const std::string& vhost, const std::string& n
                : context.broker.exchanges->find(vhost, name).has_value();
 }
 
-/// The vhost, both ends, and who may look. 404 names nothing, as RabbitMQ.
+/// Checks the vhost, both ends, and who may look.
 std::optional<Response> pair_refusal(Context& context, const Request& request, const Pair& pair) {
   if (auto refusal = vhost_refusal(context, request, pair.vhost)) return refusal;
-  const bool both = end_exists(context, pair.vhost, pair.source, false) &&
-                    end_exists(context, pair.vhost, pair.destination, pair.destination_is_queue);
-  return both ? std::nullopt : std::optional(Response::not_found());
+  const auto missing = [&pair](const std::string& end) {
+    return Response::not_found("no " + end + " in vhost '" + pair.vhost + "'");
+  };
+  if (!end_exists(context, pair.vhost, pair.source, false))
+    return missing("exchange '" + pair.source + "'");
+  if (!end_exists(context, pair.vhost, pair.destination, pair.destination_is_queue))
+    return missing(pair.destination_in_words());
+  return std::nullopt;
+}
+
+std::string binding_in_words(const Pair& pair, const BindingSpec& spec) {
+  return "the binding from the exchange '" + pair.source + "' to the " +
+         pair.destination_in_words() + " with the key '" + spec.routing_key + "'" +
+         (spec.arguments.empty() ? ""
+                                 : " and the arguments " + json_text(to_json(spec.arguments))) +
+         " in vhost '" + pair.vhost + "'";
+}
+
+/// Answers the request if it is a dry run, and returns true then.
+bool answers_dry_run(Context& context, Request& request, const Responder& responder,
+                     const BindingSpec& spec, const char* verb, const std::string& what) {
+  if (!request.audit.is_dry_run) return false;
+  request.report.summary = std::string("This will ") + verb + " " + what + ".";
+  no_content(responder)(
+      context.broker.exchanges->may_bind(login_of(request), request.capture(0), spec));
+  return true;
+}
+
+bool is_bound(Context& context, const Pair& pair, const BindingSpec& spec) {
+  BindingEnds ends = pair.ends();
+  ends.routing_key = spec.routing_key;
+  return std::ranges::any_of(
+      context.broker.exchanges->bindings({pair.vhost}, ends),
+      [&](const BindingInfo& one) { return one.arguments.equivalent(spec.arguments); });
+}
+
+/// Returns the request that adds a binding again, or null if JSON cannot carry its arguments.
+Json binding_undo(const Pair& pair, const BindingSpec& spec) {
+  const Json arguments = to_json(spec.arguments);
+  const auto again = table_from_json(arguments);
+  if (!again || !again->equivalent(spec.arguments)) return {};
+  return {
+      {"method", "POST"},
+      {"path", "bindings/" + percent_encode(pair.vhost) + "/e/" + percent_encode(pair.source) +
+                   (pair.destination_is_queue ? "/q/" : "/e/") + percent_encode(pair.destination)},
+      {"body", json_text({{"routing_key", spec.routing_key}, {"arguments", arguments}})}};
 }
 
 /// How well the last segment of a path names a binding; the best comes first. A properties_key is
@@ -127,6 +173,13 @@ void post_binding(Context& context, std::shared_ptr<Request> request, Responder 
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
+  if (request->audit.is_dry_run || request->confirmed) {
+    const std::string what = binding_in_words(pair, spec);
+    if (answers_dry_run(context, *request, responder, spec, "add", what)) return;
+    request->report.summary = is_bound(context, pair, spec)
+                                  ? "Nothing was changed, because " + what + " exists already."
+                                  : "Added " + what + ".";
+  }
   // As on RabbitMQ, the location is relative to the request's path, which ends with the
   // destination.
   const std::string at = percent_encode(request->capture(2)) + '/';
@@ -145,9 +198,20 @@ void delete_binding(Context& context, std::shared_ptr<Request> request, Responde
   if (auto refusal = pair_refusal(context, *request, pair))
     return responder.send(std::move(*refusal));
   auto binding = find_binding(context, *request, pair);
-  if (!binding) return responder.send(Response::not_found());
+  if (!binding) return responder.send(Response::not_found("no such binding"));
   BindingSpec spec{pair.source, pair.destination, binding->routing_key, to_queue,
                    std::move(binding->arguments)};
+  Report& report = request->report;
+  const auto source = context.broker.exchanges->find(pair.vhost, pair.source);
+  const bool takes_source = source && source->auto_delete && source->bindings == 1;
+  report.facts = takes_source;
+  if (takes_source)
+    report.warnings.push_back("The auto-delete exchange '" + pair.source +
+                              "' goes with its last binding.");
+  const std::string what = binding_in_words(pair, spec);
+  if (answers_dry_run(context, *request, responder, spec, "remove", what)) return;
+  report.summary = "Removed " + what + ".";
+  if (!takes_source) report.undo = binding_undo(pair, spec);
   context.broker.exchanges->unbind(login_of(*request), pair.vhost, std::move(spec),
                                    no_content(responder));
 }
@@ -193,11 +257,15 @@ void add_binding_routes(Router& router, Context& context) {
     add(kPost, pair, bound(post_binding, to_queue),
         "Binds a queue (q) or an exchange (e); the header Location has the relative path", "201")
         .body({"routing_key", {"arguments", Field::object}})
-        .unaudited();
+        .unaudited()
+        .says({"a binding of {destination}"})
+        .dry_run(DryRun::checked);
     add(kGet, pair + "/{props}", bound(get_binding, to_queue), "Shows a binding").on(Work::listing);
     add(kDelete, pair + "/{props}", bound(delete_binding, to_queue), "Deletes a binding")
         .on(Work::survey)
-        .unaudited();
+        .unaudited()
+        .says({"a binding of {destination}"})
+        .dry_run(DryRun::checked);
   }
   const std::string of_exchange = "/api/exchanges/{vhost}/{name}/bindings/";
   queues.list("/api/queues/{vhost}/{name}/bindings", in_vhost(list_end),

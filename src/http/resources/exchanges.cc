@@ -2,6 +2,7 @@
 #include "tarrymq/broker/management/exchanges.h"
 
 #include "http/api/common.h"
+#include "http/failures/removals.h"
 #include "tarrymq/broker/json_objects.h"
 
 namespace tarry::http {
@@ -58,10 +59,12 @@ void put_exchange(Context& context, std::shared_ptr<Request> request, Responder 
   ExchangeDeclare declare = read_exchange(reader, exchange_of_path(request->capture(1)), false);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.exchanges->declare(login_of(*request), request->capture(0), std::move(declare),
-                                    created_or_updated(responder));
+                                    declared(request, responder));
 }
 
 void delete_exchange(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (request->audit.is_dry_run)
+    return responder.send(foresee_exchange_deletion(context, *request));
   context.broker.exchanges->remove(login_of(*request), request->capture(0),
                                    exchange_of_path(request->capture(1)),
                                    request->query_flag("if-unused"), no_content(responder));
@@ -82,10 +85,13 @@ void add_exchange_routes(Router& router, Context& context) {
       .body({{"type", Field::text, kRequired},
              {"durable auto_delete internal delayed", Field::flag},
              {"arguments", Field::object}})
-      .unaudited();
+      .shown_by(one, "name")
+      .says({"the exchange {name}", "declare", "Declared"});
   add(kDelete, one, delete_exchange, "Deletes an exchange")
       .query({{"if-unused", Field::flag}})
-      .unaudited();
+      .unaudited()
+      .says({"the exchange {name}"})
+      .dry_run(DryRun::checked);
 }
 
 }  // namespace tarry::http

@@ -7,6 +7,7 @@
 #include "http/api/common.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/parameters.h"
+#include "tarrymq/monitor/concerns.h"
 #include "tarrymq/monitor/link_view.h"
 #include "tarrymq/monitor/log_readers.h"
 
@@ -23,6 +24,7 @@ ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const 
     return utc_text(static_cast<int64_t>(link.changed_ms)).substr(0, 19).replace(10, 1, " ");
   });
   out.put_name_or_null("owner", link.owner);
+  out.put("health", health_of(link));
   out.put("paused", link.paused);
   out.put("paused_as_copy", link.held);
   out.put("ack_mode", link.ack_mode);
@@ -30,6 +32,7 @@ ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const 
   out.put_name_or_null("waiting_for", link.waiting_for);
   out.put("blocked_status", link.blocked_status);
   out.put("pending", link.pending);
+  out.put("backlog", or_null(link.backlog));
   out.put("forwarded", link.forwarded);
   out.put("returned", link.returned);
   out.put("refused", link.refused);
@@ -176,9 +179,17 @@ void set_shovel_paused(Context& context, std::shared_ptr<Request> request, Respo
 void resume_links(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const std::string vhost = request->captures.empty() ? "" : request->capture(0);
   if (vhost.empty() && !request->captures.empty()) return responder.send(Response::not_found());
-  context.broker.links->resume_held(vhost, answer_by(responder, [](uint64_t count) {
-                                      return Response::json(Json{{"resumed", count}});
-                                    }));
+  if (request->audit.is_dry_run) {
+    request->report.warnings.emplace_back(
+        "If the original broker still runs, they take its messages or send them again.");
+    return responder.send(Response::no_content());
+  }
+  context.broker.links->resume_held(
+      vhost, answer_by(responder, [request](uint64_t count) {
+        request->report.summary =
+            "Resumed " + counted(count, "link or schedule", "links and schedules") + ".";
+        return Response::json(Json{{"resumed", count}});
+      }));
 }
 
 Response restart_shovel(Context& context, const Request& request) {
@@ -195,6 +206,9 @@ void restart_federation_link(Context& context, std::shared_ptr<Request> request,
   if (link == links.end() || !context.broker.links->restart(link->kind, link->vhost, link->id))
     return responder.send(no_such_link("federation link", *request));
   request->audit.value = {{"upstream", link->name}, {"queue", queue_of(*link)}};
+  request->report.summary = "Restarted the link of the queue '" + queue_of(*link) +
+                            "' to the upstream '" + link->name + "' in vhost '" + link->vhost +
+                            "'.";
   responder.send(Response::no_content());
 }
 
@@ -216,14 +230,18 @@ void add_link_routes(Router& router, Context& context) {
       .on(Work::survey)
       .query({"columns"});
   changes(kPut, status + "/pause", bound(set_shovel_paused, true), "Pauses a shovel", "204 422")
-      .audit({"link", "pause", "paused the shovel"});
+      .audit({"link", "pause", "paused the shovel"})
+      .says({"the shovel {name}", "pause", "Paused"});
   changes(kPut, status + "/resume", bound(set_shovel_paused, false), "Starts a paused shovel",
           "204 422")
-      .audit({"link", "resume", "resumed the shovel"});
+      .audit({"link", "resume", "resumed the shovel"})
+      .says({"the shovel {name}", "resume", "Resumed"});
   changes(kPut, "/api/links/{vhost}/resume", resume_links,
           "Starts the links and schedules that are paused because the data is a copy", "200")
       .on(Work::survey)
       .audit({"link", "resume", "resumed the links of a copy"})
+      .says({"all links and schedules that a copy of the data has paused", "resume", "Resumed"})
+      .dry_run(DryRun::checked)
       .also("/api/links/resume")
       .needs(Access::administrator);
   sees(kGet, shovel, seen(get_shovel_definition), "Shows a shovel's parameter without its secrets");
@@ -233,7 +251,8 @@ void add_link_routes(Router& router, Context& context) {
   changes(kDelete, shovel + std::string("/restart"), restart_shovel,
           "Makes it connect again at once")
       .on(Work::survey)
-      .audit({"link", "restart", "restarted the shovel"});
+      .audit({"link", "restart", "restarted the shovel"})
+      .says({"the shovel {name}", "restart", "Restarted"});
   sees.list(links, seen(bound(list_federation_links, false)), "Lists the links of federated queues")
       .also(links + "/{vhost}");
   sees.list(links + "/state/down", seen(bound(list_federation_links, true)),
@@ -245,7 +264,8 @@ void add_link_routes(Router& router, Context& context) {
       .audit({.kind = "link",
               .action = "restart",
               .text = "restarted a link of the upstream",
-              .amend = name_upstream});
+              .amend = name_upstream})
+      .says({"the federation link {id}", "restart", "Restarted"});
 }
 
 }  // namespace tarry::http

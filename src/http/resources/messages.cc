@@ -1,5 +1,7 @@
 // Publishing, getting and looking into streams over HTTP.
+#include "http/api/change_words.h"
 #include "http/api/common.h"
+#include "http/failures/removals.h"
 #include "http/json/filter_json.h"
 #include "http/json/message_json.h"
 #include "http/json/stream_json.h"
@@ -8,6 +10,7 @@
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/streams.h"
+#include "tarrymq/monitor/concerns.h"
 
 namespace tarry::http {
 namespace {
@@ -51,18 +54,80 @@ GetOptions get_options(BodyReader& reader) {
   return options;
 }
 
+/// The verbs of the modes, in their order.
+constexpr std::pair<const char*, const char*> kGetVerbs[] = {
+    {"This will show ", "Showed "},
+    {"This will reject and requeue ", "Rejected and requeued "},
+    {"This will remove ", "Removed "},
+    {"This will reject ", "Rejected "}};
+
+std::string get_summary(const Request& request, GetMode mode, uint64_t count) {
+  const auto& [planned, done] = kGetVerbs[static_cast<size_t>(mode)];
+  return (request.audit.is_dry_run ? planned : done) + counted(count, "message", "messages") +
+         " from the head of " + object_words(request) + ".";
+}
+
+Response foresee_get(Context& context, Request& request, const GetOptions& options) {
+  const auto queue = context.broker.queues->find(request.capture(0), request.capture(1));
+  if (!queue || queue->internal || queue->type == QueueType::stream)
+    return Response::bad_request("no messages can be taken from " + object_words(request));
+  Report& report = request.report;
+  const uint64_t count = std::min<uint64_t>(options.count, queue->numbers[Figure::ready]);
+  report.facts = queue->id;
+  report.summary = get_summary(request, options.mode, count);
+  if (count == 0 || options.mode == GetMode::ack_requeue_true) return Response::no_content();
+  report.messages = count;
+  if (options.mode == GetMode::ack_requeue_false) {
+    report.messages_lost = count;
+    report.warnings.emplace_back("Each is shown once, and the trash does not keep it.");
+  } else if (options.mode == GetMode::reject_requeue_true) {
+    report.notes.emplace_back(
+        "Each rejection counts as a failed delivery. The message waits if the queue has retries, "
+        "and is dead-lettered beyond the delivery limit.");
+  } else if (queue->flow && queue->flow->retry_rejected) {
+    report.notes.emplace_back("The queue retries such rejections, up to its delivery limit.");
+  } else if (queue->dead_letter_exchange) {
+    report.notes.emplace_back("Each is sent on as a dead letter.");
+  } else {
+    foresee_trash(context, request, *queue, count);
+  }
+  return Response::no_content();
+}
+
+/// The answer to a confirmed request is an object, so that the report can join it.
+void send_got(Request& request, const Responder& responder, const GetOptions& options,
+              std::vector<GotMessage> got) {
+  const size_t count = got.size();
+  auto show = [options, messages = std::move(got)](size_t i) mutable {
+    return shown_message(std::move(messages[i]), options.base64, options.truncate);
+  };
+  std::string start = "[", end = "]";
+  if (request.confirmed) {
+    request.report.summary = get_summary(request, options.mode, count);
+    start = R"({"warnings":[],"summary":)" + json_text(request.report.summary) + R"(,"items":[)";
+    end = "]}";
+  }
+  send_in_pieces(responder, Response::text(std::move(start)),
+                 messages_writer(count, std::move(show), std::move(end)));
+}
+
 void get_messages(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
-  const GetOptions options = get_options(reader);
+  GetOptions options = get_options(reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   if (auto refusal = vhost_refusal(context, *request, request->capture(0), false))
     return responder.send(std::move(*refusal));
-  const auto send = [responder, options](std::vector<GotMessage> got) {
-    const size_t count = got.size();
-    auto show = [options, messages = std::move(got)](size_t i) mutable {
-      return shown_message(std::move(messages[i]), options.base64, options.truncate);
-    };
-    send_in_pieces(responder, Response::text("["), messages_writer(count, std::move(show), "]"));
+  if (request->audit.is_dry_run) {
+    return when_may_take(context, *request, responder, false,
+                         [&context, request, responder, options] {
+                           responder.send(foresee_get(context, *request, options));
+                         });
+  }
+  if (options.mode != GetMode::ack_requeue_true)
+    options.count =
+        static_cast<uint32_t>(std::min<uint64_t>(options.count, confirmed_messages(*request)));
+  const auto send = [request, responder, options](std::vector<GotMessage> got) {
+    send_got(*request, responder, options, std::move(got));
   };
   context.broker.queues->get_messages(login_of(*request), request->capture(0), request->capture(1),
                                       options.count, options.mode,
@@ -105,6 +170,12 @@ void read_stream(Context& context, std::shared_ptr<Request> request, Responder r
                                std::move(query), answer_later<StreamPage>(responder, send));
 }
 
+/// A form keeps its fields after a refusal, so that is what a confirmed request gets.
+Response answer_publish(const Request& request, bool routed) {
+  if (routed || !request.confirmed) return Response::json(Json{{"routed", routed}});
+  return Response::error(409, "not_routed", kNotRouted);
+}
+
 void publish(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   PublishMessage message;
@@ -122,13 +193,16 @@ void publish(Context& context, std::shared_ptr<Request> request, Responder respo
   message.header = header->build(message.body.size());
   if (auto refusal = vhost_refusal(context, *request, message.vhost, false))
     return responder.send(std::move(*refusal));
-  if (message.exchange.empty() && is_companion_name(message.routing_key)) {
-    return responder.send(Response::json(Json{{"routed", false}}));  // retry-spec 20
+  if (request->confirmed && message.exchange.empty()) {
+    request->report.summary = "Published a message to the queue '" + message.routing_key +
+                              "' in vhost '" + message.vhost + "'.";
   }
-  context.broker.exchanges->publish(login_of(*request), std::move(message),
-                                    answer_by(responder, [](bool routed) {
-                                      return Response::json(Json{{"routed", routed}});
-                                    }));
+  if (message.exchange.empty() && is_companion_name(message.routing_key)) {
+    return responder.send(answer_publish(*request, false));  // retry-spec 20
+  }
+  context.broker.exchanges->publish(
+      login_of(*request), std::move(message),
+      answer_by(responder, [request](bool routed) { return answer_publish(*request, routed); }));
 }
 
 }  // namespace
@@ -148,19 +222,22 @@ void add_message_routes(Router& router, Context& context) {
          "Gets, and requeues or removes messages", "200")
       .on(Work::taking)
       .body({count, mode, encoding, most_bytes})
-      .unaudited();
+      .unaudited()
+      .says({"the queue {name}"})
+      .dry_run(DryRun::checked);
   streams(kPost, "/api/queues/{vhost}/{stream}/stream", read_stream,
           "Lists messages of a stream; the next page begins at the header Tarry-Next-Offset", "200")
       .on(Work::listing)
       .body({{"offset", Field::point}, count, encoding, most_bytes, kFilter})
       .unaudited();
   exchanges(kPost, "/api/exchanges/{vhost}/{name}/publish", publish, "Publishes a message",
-            "200 503")
+            "200 409 503")
       .body({{"properties", Field::object, kRequired},
              {"routing_key payload", Field::text, kRequired},
              {"payload_encoding", Field::text, kRequired, "string or base64"}})
       .large()
-      .unaudited();
+      .unaudited()
+      .says({"a message to the exchange {name}", "publish", "Published"});
 }
 
 }  // namespace tarry::http

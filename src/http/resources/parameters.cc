@@ -2,12 +2,16 @@
 // What an older version kept for another component is still shown and may be deleted.
 #include "tarrymq/broker/management/parameters.h"
 #include "http/api/common.h"
+#include "http/api/shown_value.h"
+#include "http/resources/owned.h"
 #include "http/resources/shovel_move.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
 #include "tarrymq/links/definition.h"
+#include "tarrymq/runtime/random.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -50,12 +54,78 @@ ParameterInfo named_parameter(const Request& request) {
   return {request.capture(0), request.capture(1), request.capture(2), ""};
 }
 
+/// Changes with the owner and with hidden secrets. A hash of the secrets would let a reader test
+/// guesses, and revisions begin again at each start, hence the random number.
+std::string hidden_version(const ParameterInfo& parameter, const Caller& caller) {
+  static const uint64_t kStart = random_seed();
+  const LinkRecord& link = *parameter.link;
+  const bool sees_secrets = caller.administrator() || caller.is(link.owner);
+  return std::to_string(stable_hash(link.owner) + (sees_secrets ? 0 : kStart + link.revision));
+}
+
 Response get_parameter(Context& context, const Request& request) {
   const ParameterInfo named = named_parameter(request);
   const auto found = context.broker.parameters->find(named.component, named.vhost, named.name);
   if (!found || !(named.component.empty() || VhostFilter(context, request.caller)(found->vhost)))
     return Response::not_found();
-  return Response::json(parameter_json(*found, request.caller));
+  Response response = Response::json(parameter_json(*found, request.caller));
+  if (found->link)
+    response.headers.emplace_back(kVersionHeader, hidden_version(*found, request.caller));
+  return response;
+}
+
+/// Returns words such as "the webhook 'billing' in vhost '/'".
+std::string parameter_in_words(const Request& request, const Json& value) {
+  const ParameterInfo named = named_parameter(request);
+  if (named.component.empty()) return "the parameter '" + named.name + "'";
+  const Json target = audit_field(value, "dest-uri");
+  const Json& first = target.is_array() && !target.empty() ? target[0] : target;
+  const bool is_webhook = first.is_string() && first.get<std::string>().starts_with("http");
+  const char* kind = named.component == kShovel     ? (is_webhook ? "webhook" : "shovel")
+                     : named.component == kUpstream ? "upstream"
+                                                    : "parameter";
+  return std::string("the ") + kind + " '" + named.name + "' in vhost '" + named.vhost + "'";
+}
+
+/// Fills in the report of a PUT, and returns true if that was all that the request asks for.
+bool report_put(Context& context, Request& request, const ParameterInfo& next, const Json& value) {
+  const auto old = context.broker.parameters->find(next.component, next.vhost, next.name);
+  Report& report = request.report;
+  const std::string what = parameter_in_words(request, value) + ".";
+  if (!request.audit.is_dry_run) {
+    report.summary = (old ? "Changed " : "Created ") + what;
+    return false;
+  }
+  report.summary = (old ? "This will change " : "This will create ") + what;
+  if (!old) return true;
+  report.notes = replaced_fields({{"value", Json::parse(old->value_json, nullptr, false)}},
+                                 {{"value", value}});
+  if (old->link && next.link) warn_of_new_owner(report, old->link->owner, next.link->owner);
+  return true;
+}
+
+/// A PUT starts a link anew, so it cannot bring back a pause, a place or collected messages.
+void report_deletion(Request& request, const ParameterInfo& old) {
+  const Json value = Json::parse(old.value_json, nullptr, false);
+  Report& report = request.report;
+  const bool is_planned = request.audit.is_dry_run;
+  report.summary =
+      (is_planned ? "This will delete " : "Deleted ") + parameter_in_words(request, value) + ".";
+  if (!old.link) return;
+  const LinkRecord& link = *old.link;
+  const bool collects = value.contains("src-exchange");
+  if (!collects) {
+    report.notes.emplace_back("The messages that it has not moved stay at their source.");
+  } else if (is_planned) {
+    report.warnings.emplace_back(
+        "The messages that it has collected from the exchange and not yet moved will be lost.");
+  }
+  if (link.bookmark && is_planned)
+    report.warnings.emplace_back("Its place in the stream will be lost.");
+  const bool has_state = collects || link.paused || link.held || link.bookmark || link.remaining ||
+                         value.contains("src-delete-after-duration");
+  if (!has_state && may_put_back(request, link.owner))
+    report.undo = put_back(request, link.owner, {{"value", value}});
 }
 
 /// Kept and listed, settings of what is no part of this broker would be a lie.
@@ -87,6 +157,18 @@ bool move_by_redrive(Context& context, Request& request, const Json& value,
       !context.broker.queues->find(vhost, move->target) ||
       context.broker.parameters->find("shovel", vhost, request.capture(2)))
     return false;
+  const bool is_planned = request.audit.is_dry_run;
+  request.report.facts = "redrive";
+  request.report.summary = std::string(is_planned ? "This will start" : "Started") +
+                           " a redrive from the queue '" + move->source + "' to the queue '" +
+                           move->target + "' in vhost '" + vhost + "', in place of a shovel.";
+  if (is_planned) {
+    request.report.messages = context.broker.queues->find(vhost, move->source)
+                                  .value_or(QueueInfo())
+                                  .numbers[Figure::ready];
+    responder.send(Response::no_content());
+    return true;
+  }
   RedriveRequest redrive;
   redrive.target = move->target;
   request.audit.value = {{"target", move->target}};
@@ -112,17 +194,26 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
     if (!owner) return responder.send(owner.error());
     parameter.link = LinkRecord{*owner};
   }
+  if (report_put(context, *request, parameter, (*body)["value"]))
+    return responder.send(Response::no_content());
   parameter.value_json = (*body)["value"].dump();
   context.broker.parameters->put(std::move(parameter), created_or_updated(responder));
 }
 
 void delete_parameter(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  if (request->captures.size() == 1) {
-    return context.broker.parameters->remove("", "", request->capture(0), no_content(responder));
+  const ParameterInfo named = named_parameter(*request);
+  if (request->captures.size() > 1) {
+    if (auto refusal = vhost_refusal(context, *request, named.vhost))
+      return responder.send(std::move(*refusal));
   }
-  if (auto refusal = vhost_refusal(context, *request, request->capture(1)))
-    return responder.send(std::move(*refusal));
-  context.broker.parameters->remove(request->capture(0), request->capture(1), request->capture(2),
+  const auto old = context.broker.parameters->find(named.component, named.vhost, named.name);
+  if (old) report_deletion(*request, *old);
+  if (request->audit.is_dry_run) {
+    return responder.send(
+        old ? Response::no_content()
+            : Response::not_found(parameter_in_words(*request, {}) + " does not exist"));
+  }
+  context.broker.parameters->remove(named.component, named.vhost, named.name,
                                     no_content(responder));
 }
 
@@ -160,12 +251,18 @@ void add_parameter_routes(Router& router, Context& context) {
   add.list("/api/global-parameters", bound(list_parameters, true), "Lists global parameters");
   for (const Audit& audit : {Audit{"parameter", nullptr, "the ", one, "/value", "", word_parameter},
                              Audit{"parameter", nullptr, "the parameter", global}}) {
+    const Words words{audit.shown_by == one ? "the link {name}" : "the parameter {name}"};
     add(kGet, audit.shown_by, get_parameter, "Shows a parameter");
     Row put = add(kPut, audit.shown_by, put_parameter, "Sets a parameter", "201 204")
                   .body({{"value", Field::any, kRequired}})
-                  .audit(audit);
+                  .audit(audit)
+                  .says(words)
+                  .dry_run(DryRun::checked);
     if (audit.shown_by == one) put.query({"owner"});
-    add(kDelete, audit.shown_by, delete_parameter, "Deletes a parameter").audit(audit);
+    add(kDelete, audit.shown_by, delete_parameter, "Deletes a parameter")
+        .audit(audit)
+        .says(words)
+        .dry_run(DryRun::checked);
   }
 }
 

@@ -1,7 +1,9 @@
 // Queues and their companions: list, look at, declare, delete, purge.
 #include "tarrymq/broker/management/queues.h"
 
+#include "http/api/change_words.h"
 #include "http/api/common.h"
+#include "http/failures/removals.h"
 #include "http/json/consumer_json.h"
 #include "http/json/queue_json.h"
 #include "http/json/stream_json.h"
@@ -152,7 +154,7 @@ void put_queue(Context& context, std::shared_ptr<Request> request, Responder res
   QueueDeclare declare = read_queue(reader, request->capture(1), false);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   context.broker.queues->declare(login_of(*request), request->capture(0), std::move(declare),
-                                 created_or_updated(responder));
+                                 declared(request, responder));
 }
 
 /// Answers 204 as RabbitMQ does, unless the caller asks for the number of messages.
@@ -166,24 +168,46 @@ Answer<RemovedMessages> answer_removal(const Request& request, const Responder& 
   });
 }
 
+/// Puts the result into the request's report before it answers.
+Answer<RemovedMessages> report_removal(const std::shared_ptr<Request>& request,
+                                       const Responder& responder, bool deletes) {
+  return
+      [=, answer = answer_removal(*request, responder)](Result<RemovedMessages, PeerError> done) {
+        if (done && request->confirmed) {
+          const uint64_t count = done->count + done->unacked;
+          const std::string messages = counted(count, "message", "messages");
+          const std::string queue = object_words(*request);
+          request->report.summary = (!deletes     ? "Purged " + messages + " from " + queue
+                                     : count == 0 ? "Deleted " + queue
+                                                  : "Deleted " + queue + " with " + messages) +
+                                    "." + trash_in_words(count, done->kept.value_or(0));
+        }
+        answer(std::move(done));
+      };
+}
+
 /// A companion looks empty in a list, so a script that deletes empty queues must not purge it.
 void delete_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (request->audit.is_dry_run) return foresee_queue_deletion(context, request, responder);
   const bool if_empty = request->query_flag("if-empty") || is_companion_name(request->capture(1));
   context.broker.queues->remove(login_of(*request), request->capture(0), request->capture(1),
                                 request->query_flag("if-unused"), if_empty,
-                                answer_removal(*request, responder), request->query_flag("erase"));
+                                report_removal(request, responder, true),
+                                request->query_flag("erase"), confirmed_messages(*request));
 }
 
 void purge_queue(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (request->audit.is_dry_run) return foresee_purge(context, request, responder);
   context.broker.queues->purge(login_of(*request), request->capture(0), request->capture(1),
-                               answer_removal(*request, responder), request->query_flag("erase"));
+                               report_removal(request, responder, false),
+                               request->query_flag("erase"), confirmed_messages(*request));
 }
 
 }  // namespace
 
 void add_queue_routes(Router& router, Context& context) {
   const Routes add{router, context, "Queues"};
-  const std::string one = "/api/queues/{vhost}/{name}";
+  const char* const one = "/api/queues/{vhost}/{name}";
   add.list("/api/queues", in_vhost(list_queues),
            "Lists queues, including the internal retry queues")
       .query({kStats, {"disable_stats enable_queue_totals hide_companions", Field::flag}})
@@ -194,19 +218,24 @@ void add_queue_routes(Router& router, Context& context) {
       .query({kStats, "columns", {"consumer_details_max", Field::integer}});
   add(kPut, one, put_queue, "Declares a queue", "201 204")
       .body({{"durable auto_delete", Field::flag}, {"arguments", Field::object}})
-      .unaudited();
+      .shown_by(one, "name")
+      .says({"the queue {name}", "declare", "Declared"});
   add(kDelete, one, delete_queue,
       "Deletes a queue; with `count`, it says how many messages went and how to undo that, and "
       "with `erase` its trash goes too",
       "200 204")
       .query({{"if-unused if-empty count erase", Field::flag}})
-      .unaudited();
-  add(kDelete, one + "/contents", purge_queue,
+      .unaudited()
+      .says({"the queue {name}"})
+      .dry_run(DryRun::checked);
+  add(kDelete, std::string(one) + "/contents", purge_queue,
       "Purges a queue; with `count`, it says how many went and how to undo that, and with `erase` "
       "the trash gets none",
       "200 204")
       .query({{"count erase", Field::flag}})
-      .unaudited();
+      .unaudited()
+      .says({"the queue {name}", "purge", "Purged"})
+      .dry_run(DryRun::checked);
 }
 
 }  // namespace tarry::http

@@ -2,7 +2,9 @@
 #include "tarrymq/broker/management/schedules.h"
 
 #include "http/api/common.h"
+#include "http/failures/removals.h"
 #include "http/json/filter_json.h"
+#include "http/resources/owned.h"
 #include "tarrymq/broker/cron.h"
 #include "tarrymq/runtime/duration.h"
 
@@ -65,12 +67,26 @@ void set_schedule(Context& context, std::shared_ptr<Request> request, Responder 
   wanted.spec.vhost = request->capture(0);
   wanted.spec.name = request->capture(1);
   wanted.owner = *owner;
+  if (request->audit.is_dry_run) {
+    if (const auto old = context.broker.schedules->find(wanted.spec.vhost, wanted.spec.name)) {
+      warn_of_new_owner(request->report, old->state.owner, *owner);
+      if (!may_use_message(*request, *old))
+        request->report.warnings.emplace_back("This replaces its message, which you may not see.");
+    }
+    return responder.send(Response::no_content());
+  }
   // The record must never fall back on the body.
   request->audit.value = to_json(wanted.spec, false);
   context.broker.schedules->put(std::move(wanted), created_or_updated(responder));
 }
 
 void delete_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  const auto old = context.broker.schedules->find(request->capture(0), request->capture(1));
+  if (old && !old->state.held && may_put_back(*request, old->state.owner)) {
+    Json body = to_json(*old->spec, true);
+    body["paused"] = old->state.paused;
+    request->report.undo = put_back(*request, old->state.owner, body);
+  }
   context.broker.schedules->remove(request->capture(0), request->capture(1), no_content(responder));
 }
 
@@ -88,7 +104,9 @@ void run_schedule(Context& context, std::shared_ptr<Request> request, Responder 
         Response::forbidden("only its owner and administrators may run a schedule"));
   context.broker.schedules->run(
       request->capture(0), request->capture(1),
-      answer_by(std::move(responder), [](const ScheduleRun& run) {
+      answer_by(std::move(responder), [request](const ScheduleRun& run) {
+        if (request->confirmed && !run.routed)
+          return Response::error(409, "not_routed", kNotRouted);
         return Response::json(Json{{"message_id", run.message_id}, {"routed", run.routed}});
       }));
 }
@@ -142,17 +160,24 @@ void add_schedule_routes(Router& router, Context& context) {
            {"vhost name owner last_result problem", Field::text, kOptional, ignored},
            {"payload_bytes changed_at next_at last_at", Field::integer, kOptional, ignored},
            {"paused_as_copy", Field::flag, kOptional, ignored}})
-      .audit(audit);
-  changes(kDelete, path, in_vhost(delete_schedule), "Deletes a schedule").audit(audit);
+      .audit(audit)
+      .says({"the schedule {name}"})
+      .dry_run(DryRun::checked);
+  changes(kDelete, path, in_vhost(delete_schedule), "Deletes a schedule")
+      .audit(audit)
+      .says({"the schedule {name}"});
   const std::string at = path;
   changes(kPut, at + "/pause", in_vhost(set_schedule_paused<true>), "Pauses a schedule")
-      .audit({"schedule", "pause", "paused the schedule"});
+      .audit({"schedule", "pause", "paused the schedule"})
+      .says({"the schedule {name}", "pause", "Paused"});
   changes(kPut, at + "/resume", in_vhost(set_schedule_paused<false>),
           "Lets a paused schedule go on with its next run")
-      .audit({"schedule", "resume", "resumed the schedule"});
+      .audit({"schedule", "resume", "resumed the schedule"})
+      .says({"the schedule {name}", "resume", "Resumed"});
   changes(kPost, at + "/run", in_vhost(run_schedule),
-          "Publishes a schedule's message now, for its owner or an administrator", "200 503")
-      .audit({"schedule", "run", "ran the schedule"});
+          "Publishes a schedule's message now, for its owner or an administrator", "200 409 503")
+      .audit({"schedule", "run", "ran the schedule"})
+      .says({"one message of the schedule {name}", "publish", "Published"});
   sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next runs of a cron line")
       .needs(Access::management)
       .query({{"cron", Field::text, kRequired},
