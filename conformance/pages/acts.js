@@ -53,7 +53,7 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
   await dialog.getByLabel('First delay').fill('1h');
   await dialog.getByLabel('Dead-letter queue').fill('failed');
   await in_dialog(page, 'Declare').click();
-  await page.getByText('Queue by-hand was declared').waitFor();
+  await page.getByText("Declared the queue 'by-hand'").waitFor();
   const { arguments: args } = await queue(api, 'by-hand');
   equal([args['x-delayed-retry-min'], args['x-dead-letter-routing-key'], args['x-delivery-limit']], [3600000, 'failed', 10], 'arguments');
 
@@ -61,7 +61,7 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
   await button(page, 'Publish').click();
   await dialog.getByLabel('Payload', { exact: true }).fill('{"hand": "made"}');
   await in_dialog(page, 'Publish').click();
-  await page.getByText('Message published').waitFor();
+  await page.getByText('Published a message').waitFor();
 
   await visit(page, base, 'queues/%2F/by-hand?tab=messages');
   await page.getByRole('link', { name: 'Get, remove or reject' }).click();
@@ -81,26 +81,26 @@ check('a queue with retries is declared, its message rejected, seen waiting, and
   equal((await queue(api, 'by-hand')).messages_delayed, 1, 'messages after a purge that was not wanted');
   await button(page, 'Purge').click();
   await in_dialog(page, 'Purge').click();
-  await page.getByText('by-hand was purged').waitFor();
+  await page.getByText("Purged 1 message from the queue 'by-hand'").waitFor();
   await until('nothing waits', async () => (await queue(api, 'by-hand')).messages_delayed === 0);
   await button(page, 'Delete').click();
   await in_dialog(page, 'Delete').click();
-  await page.getByText('by-hand was deleted').waitFor();
+  await page.getByText("Deleted the queue 'by-hand'").waitFor();
   expect(await gone(api, 'by-hand'), 'the queue is still there');
   none(troubles);
 });
 
 check('an error is told in the words of the API, and the form stays', async (world) => {
-  const { page } = await admin(world, { expect_status: (r) => r.status() === 400 });
+  const { page } = await admin(world, { expect_status: (r) => r.status() === 403 });
   await visit(page, world.base, 'queues');
   await button(page, 'Declare a queue').click();
   const dialog = page.locator('dialog');
-  await dialog.getByLabel('Name', { exact: true }).fill('orders');
+  await dialog.getByLabel('Name', { exact: true }).fill('amq.orders');
   await in_dialog(page, 'Declare').click();
   await dialog.locator('.problem').waitFor();
   const told = await dialog.locator('.problem').textContent();
-  expect(/inequivalent arg/.test(told), `the reason is not told: ${told}`);
-  equal(await dialog.getByLabel('Name', { exact: true }).inputValue(), 'orders', 'what was typed');
+  expect(/reserved prefix/.test(told), `the reason is not told: ${told}`);
+  equal(await dialog.getByLabel('Name', { exact: true }).inputValue(), 'amq.orders', 'what was typed');
 });
 
 check('several queues are deleted at once, after one question', async (world) => {
@@ -111,7 +111,7 @@ check('several queues are deleted at once, after one question', async (world) =>
   await page.getByLabel('Select all rows on this page').check();
   await button(page, 'Delete …').click();
   await in_dialog(page, 'Delete them').click();
-  await page.getByText('3 queues deleted').waitFor();
+  await page.getByText("Deleted the queue 'heap.3'").waitFor();
   expect(await gone(world.api, 'heap.1'), 'they are still there');
   none(troubles);
 });
@@ -126,13 +126,13 @@ check('an exchange is declared, bound, published to, unbound and deleted', async
   const dialog = page.locator('dialog');
   await dialog.getByLabel('Name', { exact: true }).fill('by-hand');
   await in_dialog(page, 'Declare').click();
-  await page.getByText('Exchange by-hand was declared').waitFor();
+  await page.getByText("Declared the exchange 'by-hand'").waitFor();
   await visit(page, base, 'exchanges/%2F/by-hand');
   await button(page, 'Bind').click();
   await dialog.getByLabel('Name', { exact: true }).fill('taker');
   await dialog.getByLabel('Routing key').fill('a.#');
   await in_dialog(page, 'Bind').click();
-  await page.getByText('Binding added.').waitFor();
+  await page.getByText('Added the binding').waitFor();
   await button(page, 'Publish').click();
   await dialog.getByLabel('Routing key').fill('b');
   await in_dialog(page, 'Publish').click();
@@ -140,7 +140,7 @@ check('an exchange is declared, bound, published to, unbound and deleted', async
   await button(page, 'Publish').click();
   await dialog.getByLabel('Routing key').fill('a.b');
   await in_dialog(page, 'Publish').click();
-  await page.getByText('Message published').waitFor();
+  await page.getByText('Published a message').waitFor();
   await until('the message', async () => (await queue(api, 'taker')).messages_ready === 1);
   await button(page, 'Remove the binding a.#').click();
   await in_dialog(page, 'Remove').click();

@@ -11,10 +11,11 @@ const PROGRAM = process.env.TARRYMQ || path.join(ROOT, 'build', 'release', 'tarr
 const DEADLINE_MS = 60000;
 
 class Broker {
-  /** `http` is the port of the pages, for flags that have to name it. */
-  static async make(flags = [], http = undefined) {
+  /** `http` is the port of the pages, for flags that have to name it. `variables` join its environment. */
+  static async make(flags = [], http = undefined, variables = {}) {
     const broker = new Broker();
     broker.flags = flags;
+    broker.variables = variables;
     broker.folder = fs.mkdtempSync(path.join(os.tmpdir(), 'tarrymq-pages-'));
     broker.amqp = await free_port();
     broker.http = http ?? await free_port();
@@ -29,7 +30,7 @@ class Broker {
   start() {
     const log = fs.openSync(this.log, 'a');
     this.process = spawn(PROGRAM, ['--data-dir', path.join(this.folder, 'data'), '--amqp-port', String(this.amqp), '--http-port', String(this.http), ...this.flags],
-      { stdio: ['ignore', 'pipe', log] });
+      { stdio: ['ignore', 'pipe', log], env: { ...process.env, ...this.variables } });
     fs.closeSync(log);
     return new Promise((ready, failed) => {
       const timer = setTimeout(() => failed(new Error('the broker does not start')), DEADLINE_MS);

@@ -41,7 +41,7 @@ async function shovels(page, api, far, closed_port) {
 
   await fill(page, 'Add a webhook', { Name: MARKUP, Queue: 'hooks', URL: `http://127.0.0.1:${closed_port}/in`, Secret: 'SECRET', 'Requests at once': '3' });
   await submit(page);
-  await page.locator('dialog .problem', { hasText: 'is in use' }).waitFor();
+  await page.locator('dialog .problem', { hasText: 'exists already' }).waitFor();
   await page.getByLabel('Name', { exact: true }).fill('billing');
   await looks_right(page, 'dialog-webhook');
   await submit(page);
@@ -57,7 +57,7 @@ async function shovels(page, api, far, closed_port) {
   await button(page, 'Resume shovel billing').click();
   await row(page, 'billing').getByText('running').waitFor();
   await button(page, 'Restart shovel drain').click();
-  await page.getByText('The shovel drain was restarted').waitFor();
+  await page.getByText("Restarted the shovel 'drain'").waitFor();
   await page.getByRole('link', { name: 'Overview' }).click();
   await page.getByRole('link', { name: /Shovel 'drain' is down/ }).click();
   await button(page, `Delete shovel ${MARKUP}`).click();
@@ -93,7 +93,7 @@ async function run({ browser }) {
     await api.call('PUT', 'queues/%2F/orders', { durable: true });
     await api.call('PUT', 'queues/%2F/hooks', { durable: true, arguments: { 'x-delayed-retry-min': 600000 } });
     const far = `amqp://kim:SECRET@127.0.0.1:${broker.amqp}/far`;
-    const { page, context, troubles } = await open(browser, broker.base, { expect_status: (r) => r.status() === 400 });
+    const { page, context, troubles } = await open(browser, broker.base, { expect_status: (r) => [400, 412].includes(r.status()) });
     await log_in(page, broker.base);
     await visit(page, broker.base, 'links');
     await page.getByText('There are no shovels').waitFor();

@@ -11,11 +11,12 @@ const { Api, seed } = require('./seed.js');
 const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
   'changes',
   'policies',
+  'objects',
 ]
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 /** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'changes', 'policies'];
+const UNSEEDED = ['oauth', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams'];
 
 async function main() {
   const words = process.argv.slice(2);

@@ -20,7 +20,7 @@ async function add(page) {
   await turns.getByText(/Mon.*02:30:00 GMT\+5:45/).nth(4).waitFor();
   await looks_right(page, 'dialog-schedule');
   await submit(page);
-  await page.locator('dialog .problem', { hasText: 'is in use' }).waitFor();
+  await page.locator('dialog .problem', { hasText: 'exists already' }).waitFor();
   await page.getByLabel('Name', { exact: true }).fill(MARKUP);
   await submit(page);
   await row(page, MARKUP).getByText('cannot publish').waitFor();
@@ -31,7 +31,7 @@ async function pause_and_run(page) {
   await row(page, 'tick').getByText('paused', { exact: true }).waitFor();
   await button(page, 'Run schedule tick').click();
   await submit(page, 'Run now');
-  await page.getByText('The message of tick was published.').waitFor();
+  await page.getByText("Published one message of the schedule 'tick'").waitFor();
   await button(page, 'Resume schedule tick').click();
   await button(page, 'Pause schedule tick').waitFor();
 }
@@ -56,7 +56,7 @@ async function run({ browser }) {
     await new Api(broker.base).call('PUT', 'queues/%2F/jobs', { durable: true });
     equal(await tick({ method: 'PUT', body: TICK }), '', 'the answer to a new schedule');
     const before = await tick();
-    const { page, troubles } = await open(browser, broker.base, { expect_status: (r) => [400, 503].includes(r.status()) });
+    const { page, troubles } = await open(browser, broker.base, { expect_status: (r) => [400, 412, 503].includes(r.status()) });
     await log_in(page, broker.base);
     await visit(page, broker.base, 'schedules');
     await fill(page, 'Edit schedule tick', { 'Cron line': '* * * * * *' });

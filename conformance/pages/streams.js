@@ -81,7 +81,7 @@ async function readers_and_trim(page, api, base) {
   await row(page, MARKUP).waitFor({ state: 'detached' });
   await fill(page, 'Trim', { Before: 'next' });
   await submit(page, 'Trim');
-  await page.getByText('erased. The stream begins at offset').waitFor();
+  await page.getByText(/Erased .* The stream begins at offset/).waitFor();
 
   await api.call('DELETE', STREAM);
   await visit(page, base, '');

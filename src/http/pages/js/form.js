@@ -94,6 +94,9 @@ export function exact(text) {
   return /^-?\d{1,15}\.0$/.test(digits) || (/^-?[1-9]\d*$/.test(digits) && BigInt.asIntN(64, BigInt(digits)) === BigInt(digits)) ? value : text;
 }
 
+/** @type {(rows: any[], keys: string[]) => any[]} The values of these keys are text, whatever they look like. */
+export const with_texts = (rows, keys) => rows.map((row) => (keys.includes(row.key.trim()) ? { ...row, kind: 'text' } : row));
+
 /** Rows of key and value. `known`: {key: what it is for}, offered while one types. */
 export function Pairs({ label, rows, onChange, known = {}, hint }) {
   const id = useId();

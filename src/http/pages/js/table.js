@@ -132,6 +132,10 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   // A list that is not paged is answered as a bare array.
   const body = Array.isArray(live.data)
     ? { items: live.data, page: 1, page_count: 1, filtered_count: live.data.length, total_count: live.data.length } : live.data;
+  useEffect(() => {   // An action on the selection must not reach rows that are no longer shown.
+    const shown = body?.items.map(row_key).filter((key) => selected?.has(key)) ?? [];
+    if (shown.length < (selected?.size ?? 0)) onSelect(new Set(shown));
+  }, [live.data, selected]);
   const busy = search.name || body?.total_count > 0;   // also when the filter is what is wrong
   return html`
     ${(busy || tools) && html`<div class="toolbar">

@@ -1,16 +1,15 @@
 // Schedules: what each publishes and when, how its last run went, and the form that sets one.
-import { del, get, is_me, may, path, post, put, query } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { Choice, Text, useForm } from '../js/form.js';
-import { exact_duration, parse_exactly, visible } from '../js/format.js';
+import { is_me, may, path, query } from '../js/api.js';
+import { Change, act, add, confirm_change, edit, to_delete, to_post, to_put } from '../js/change.js';
+import { Text, Vhost, useForm } from '../js/form.js';
+import { exact_duration, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { scope, useLive } from '../js/live.js';
+import { own_vhost, scope, useLive } from '../js/live.js';
 import { Ago, Badge, Countdown, ExchangeLink, Loaded, Name, QueueLink } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
-import { useVhosts } from '../views/exchanges.js';
-import { Below, OwnerField, RESUME_WARNING, name_of, owner_of } from '../views/links.js';
+import { Below, OwnerField, name_of, owner_of, resume_all, with_owner } from '../views/links.js';
 import { MessageFields, message_of, message_texts } from '../views/publish.js';
 import { filled_in } from '../views/schedule.js';
 import { RecentChanges } from '../views/timeline.js';
@@ -40,25 +39,17 @@ function Turns({ cron, time_zone }) {
 }
 
 /** `old` is the schedule to change. Only its owner and administrators get it with its message. */
-function Edit({ close, vhost, old }) {
-  const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost, name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
+function Edit({ old }) {
+  const [v, change] = useForm({ vhost: own_vhost(), name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
     ...old, ...message_texts(old), id_header: old?.id_header ?? '', late_max: old?.late_max ? exact_duration(old.late_max) : '' });
   const field = (key) => ({ value: v[key], onChange: (text) => change({ [key]: text }) });
-  const send = async () => {
-    const others = old ? [] : await get(path`schedules/${v.vhost}?columns=name`);
-    if (others.some((other) => other.name === v.name)) throw new Error(`The name "${v.name}" is in use.`);
-    const { cron, time_zone, late_max, id_header, exchange, routing_key } = v;
-    await put(query(path_of(v), { owner: !may().own && may().administrator && v.owner }), { ...filled_in({ cron, time_zone, late_max, id_header }), exchange, routing_key, ...message_of(v) });
-    return v.name;
-  };
+  const { cron, time_zone, late_max, id_header, exchange, routing_key } = v;
+  const request = () => to_put(with_owner(path_of(v), v.owner), { ...filled_in({ cron, time_zone, late_max, id_header }), exchange, routing_key, ...message_of(v) });
   return html`
-    <${Form} close=${close} action=${old ? 'Save' : 'Add'} send=${send}>
-      ${old && may().own && !is_me(old.owner) && html`<p class="caution">If you save it, you become its owner, and it publishes with your rights.
-        ${old.payload === undefined && ' You may not see its present message, which the one below will replace.'}</p>`}
+    <${Change} action=${old ? 'Save' : 'Add'} request=${request}>
       ${!old && html`<div class="row">
-        <${Text} label="Name" ...${field('name')} required />
-        <${Choice} label="Vhost" ...${field('vhost')} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" ...${field('name')} required is_name />
+        <${Vhost} ...${field('vhost')} />
       </div>`}
       <${OwnerField} value=${v.owner} change=${change} />
       <div class="row three">
@@ -69,11 +60,12 @@ function Edit({ close, vhost, old }) {
       <datalist id="zones">${ZONES.map((zone) => html`<option key=${zone} value=${zone} />`)}</datalist>
       <fieldset class="inset"><legend>Next runs</legend><${Turns} cron=${v.cron} time_zone=${v.time_zone} /></fieldset>
       <div class="row three">
-        <${Text} label="Exchange" ...${field('exchange')} hint="empty: the routing key names a queue" />
+        <${Text} label="Exchange" ...${field('exchange')} is_name hint="empty: the routing key names a queue" />
         <${Text} label="Routing key" ...${field('routing_key')} required=${!v.exchange} />
         <${Text} label="Header for the id" ...${field('id_header')} hint="it gets the id of each run; Celery needs id" />
       </div>
-      <${MessageFields} values=${v} change=${change} rows="3" required=${Boolean(old?.payload_bytes) && old.payload === undefined} />
+      <${MessageFields} values=${v} change=${change} rows="3" hint=${old && old.payload === undefined && 'You may not see the present message, which this one replaces.'}
+        required=${Boolean(old?.payload_bytes) && old.payload === undefined} />
     <//>`;
 }
 
@@ -93,40 +85,20 @@ const COLUMNS = [
     <${Badge} kind=${RESULTS[s.last_result][0]} title=${RESULTS[s.last_result][1]}>${s.last_result}<//><${Below}><${Ago} at=${s.last_at} /><//>`) },
 ];
 
-/** Keeps each number as it is written, because a header with 1.0 has another type than one with 1. */
-const read_literally = async (response) => parse_exactly(await response.text(), true);
+const BUTTONS = { key: 'act', label: '', num: true, cell: (s) => html`<span class="acts">
+  ${s.paused_as_copy && html`<button class="small" onClick=${() => resume_all(s)}>Resume all …</button>`}
+  ${(may().administrator || is_me(s.owner)) && html`<button class="small" aria-label="Run schedule ${s.name}"
+    onClick=${() => confirm_change(`Run the schedule ${s.name} now?`, 'Run now', to_post(`${path_of(s)}/run`), false)}>Run …</button>`}
+  <button class="small" aria-label="${s.paused ? 'Resume' : 'Pause'} schedule ${s.name}"
+    onClick=${() => act(to_put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`))}>${s.paused ? 'Resume' : 'Pause'}</button>
+  <button class="small" aria-label="Edit schedule ${s.name}" onClick=${() => edit(`Edit the schedule ${s.name}`, path_of(s), (old) => html`<${Edit} old=${old} />`)}>Edit …</button>
+  <button class="small danger" aria-label="Delete schedule ${s.name}" onClick=${() => confirm_change(`Delete the schedule ${s.name}?`, 'Delete', to_delete(path_of(s)))}>Delete …</button></span>` };
 
 export function Schedules() {
   const vhost = useStore(scope);
-  const list = {};
-  const set = async (title, old) => {
-    const name = await ask(title, (close) => html`<${Edit} close=${close} vhost=${vhost || '/'} old=${old} />`);
-    if (name) { done(`The schedule ${name} was saved.`); list.again?.(); }
-  };
-  const act = async (question, request, news) => {
-    if (await confirm(question) && await attempt(request, news)) list.again?.();
-  };
-  const edit = (s) => attempt(async () => set(`Edit the schedule ${s.name}`, await get(path_of(s), { read: read_literally })));
-  const resume = (s) => act({ title: 'Resume all schedules and links?', action: 'Resume all', text: RESUME_WARNING },
-    () => put(path`links/${s.vhost}/resume`), 'The schedules and links of the vhost were resumed.');
-  const toggle = async (s) => {
-    if (await attempt(() => put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`), `The schedule ${s.name} was ${s.paused ? 'resumed' : 'paused'}.`)) list.again?.();
-  };
-  const run = (s) => act({ title: `Run the schedule ${s.name} now?`, action: 'Run now', text: 'This publishes its message once. Its runs stay as they are.' },
-    async () => {
-      if (!(await post(`${path_of(s)}/run`)).routed) throw new Error('No queue took the message.');
-    }, `The message of ${s.name} was published.`);
-  const remove = (s) => act({ title: `Delete the schedule ${s.name}?`, action: 'Delete', text: 'The messages that it has published stay in their queues.' },
-    () => del(path_of(s)), `The schedule ${s.name} was deleted.`);
-  const buttons = { key: 'act', label: '', num: true, cell: (s) => html`<span class="acts">
-    ${s.paused_as_copy && html`<button class="small" onClick=${() => resume(s)}>Resume all …</button>`}
-    ${(may().administrator || is_me(s.owner)) && html`<button class="small" aria-label="Run schedule ${s.name}" onClick=${() => run(s)}>Run …</button>`}
-    <button class="small" aria-label="${s.paused ? 'Resume' : 'Pause'} schedule ${s.name}" onClick=${() => toggle(s)}>${s.paused ? 'Resume' : 'Pause'}</button>
-    <button class="small" aria-label="Edit schedule ${s.name}" onClick=${() => edit(s)}>Edit …</button>
-    <button class="small danger" aria-label="Delete schedule ${s.name}" onClick=${() => remove(s)}>Delete …</button></span>` };
   return html`
-    <${Title} tools=${may().policymaker && html`<button onClick=${() => set('Add a schedule')}>Add a schedule …</button>`}>Schedules<//>
-    <${List} what="schedules" path=${vhost ? path`schedules/${vhost}` : 'schedules'} columns=${may().policymaker ? [...COLUMNS, buttons] : COLUMNS}
-      live_out=${list} row_key=${path_of} sort="name" empty="There are no schedules. A schedule publishes a message at fixed times, such as every night." />
+    <${Title} tools=${may().policymaker && html`<button onClick=${() => add('Add a schedule', html`<${Edit} />`)}>Add a schedule …</button>`}>Schedules<//>
+    <${List} what="schedules" path=${vhost ? path`schedules/${vhost}` : 'schedules'} columns=${may().policymaker ? [...COLUMNS, BUTTONS] : COLUMNS}
+      row_key=${path_of} sort="name" empty="There are no schedules. A schedule publishes a message at fixed times, such as every night." />
     <${RecentChanges} kind="schedule" vhost=${vhost} />`;
 }

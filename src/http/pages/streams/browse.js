@@ -1,5 +1,5 @@
 // Looking into a stream. Where it begins and its filter are in the address.
-import { path, post } from '../js/api.js';
+import { changes, look, path } from '../js/api.js';
 import { count, parse_exactly } from '../js/format.js';
 import { html, useEffect, useState } from '../js/lib.js';
 import { Empty, Problem } from '../js/parts.js';
@@ -17,7 +17,7 @@ const page_of = async (response) => ({ messages: parse_exactly(await response.te
 /** Shows the pages as they come, until they have enough messages: a search may return empty ones. */
 async function read_pages(target, asked, signal, show) {
   for (let found = [], offset = asked.offset; ;) {
-    const page = await post(target, { ...asked, offset, count: PAGE_SIZE - found.length, truncate: 50000 }, { signal, read: page_of });
+    const page = await look(target, { ...asked, offset, count: PAGE_SIZE - found.length, truncate: 50000 }, { signal, read: page_of });
     [found, offset] = [[...found, ...page.messages], page.next];
     const busy = !page.at_end && found.length < PAGE_SIZE;
     show({ ...page, messages: found, busy });
@@ -29,6 +29,7 @@ export function StreamMessages({ q, replay }) {
   const { from = '', ...filter } = filter_of(useStore(route).search);
   const [page, show] = useState({ messages: [], busy: true });
   const [asked, ask_again] = useState(0);
+  const changed = useStore(changes);
   useEffect(() => {
     const controller = new AbortController();
     const show_if_wanted = (result) => { if (!controller.signal.aborted) show(result); };
@@ -36,7 +37,7 @@ export function StreamMessages({ q, replay }) {
     read_pages(path`queues/${q.vhost}/${q.name}/stream`, { offset: point_of(from), filter }, controller.signal, show_if_wanted)
       .catch((error) => show_if_wanted({ messages: [], error }));
     return () => controller.abort();
-  }, [q.vhost, q.name, from, JSON.stringify(filter), asked]);
+  }, [q.vhost, q.name, from, JSON.stringify(filter), asked, changed]);
   const begin_at = (point) => (point === from ? ask_again(asked + 1) : search_for({ from: point }));
   return html`
     <div class="columns conditions">

@@ -1,6 +1,7 @@
 // What a stream has in place of a backlog: offsets, retention and readers.
-import { del, path, post, put, query } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { path, query } from '../js/api.js';
+import { Change, confirm_change, to_delete, to_post, to_put } from '../js/change.js';
+import { ask } from '../js/dialog.js';
 import { bytes, count, many, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -31,31 +32,19 @@ export function StreamFigures({ q }) {
     <//>`;
 }
 
-function PointForm({ close, label, action, danger, send, children }) {
+function PointForm({ label, request, ...more }) {
   const [text, set_text] = useState('');
-  return html`<${Form} close=${close} action=${action} danger=${danger} send=${() => send(point_of(text))}>
-    <p>${children}</p><${Point} label=${label} value=${text} onChange=${set_text} required /><//>`;
+  return html`<${Change} live request=${() => (text.trim() ? request(point_of(text)) : null)} ...${more}>
+    <${Point} label=${label} value=${text} onChange=${set_text} required /><//>`;
 }
 
-export async function trim(q) {
-  const result = await ask(`Trim ${q.name}`, (close) => html`<${PointForm} close=${close} label="Before" action="Trim" danger
-    send=${(before) => post(path`queues/${q.vhost}/${q.name}/trim`, { before })}>The messages before this point will be lost, also for
-    ${' '}readers that have not read them. Only whole segments are erased, and never the newest, so some may stay.<//>`);
-  if (result) done(`${many(result.message_count, 'message was', 'messages were')} erased. The stream begins at offset ${count(result.first_offset)}.`);
-}
+export const trim = (q) => ask(`Trim ${q.name}`, html`<${PointForm} label="Before" action="Trim" danger
+  request=${(before) => to_post(path`queues/${q.vhost}/${q.name}/trim`, { before })} />`);
 
 export function StreamReaders({ q }) {
-  const list = {};
   const place = (r) => path`queues/${q.vhost}/${q.name}/` + (r.kind === 'queue' ? path`feed?queue=${r.name}` : path`reader?name=${r.name}`);
-  const move = async (r) => {
-    const result = await ask(`Move ${r.name}`, (close) => html`<${PointForm} close=${close} label="Continue at" action="Move"
-      send=${(offset) => put(place(r), { offset })}>It is at offset ${count(r.offset)}. Moving it back repeats messages, and moving it forward skips them.<//>`);
-    if (result) { done(`${r.name} continues at offset ${count(result.offset)}.`); list.again(); }
-  };
-  const forget = async (r) => {
-    const sure = await confirm({ title: `Forget ${r.name}?`, action: 'Forget', text: `Its place at offset ${count(r.offset)} will be lost. If it returns, it begins at its x-stream-offset.` });
-    if (sure && await attempt(() => del(place(r)), `${r.name} was forgotten.`)) list.again();
-  };
+  const move = (r) => ask(`Move ${r.name}`, html`<${PointForm} label="Continue at" action="Move" request=${(offset) => to_put(place(r), { offset })} />`);
+  const forget = (r) => confirm_change(`Forget ${r.name}?`, 'Forget', to_delete(place(r)));
   const number = (key, label, title) => ({ key, label, title, sort: key, num: true, always: key !== 'overtaken', cell: (r) => html`<${Count} of=${r[key]} />` });
   const columns = [
     { key: 'name', label: 'Reader', sort: 'name', cell: (r) => (r.kind === 'queue' ? html`<${QueueLink} vhost=${q.vhost} name=${r.name} /> <${Badge}>fed queue<//>`
@@ -65,7 +54,7 @@ export function StreamReaders({ q }) {
     { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
       ${r.kind !== 'queue' && !r.connected && html` <button class="small danger" onClick=${() => forget(r)}>Forget …</button>`}` },
   ];
-  return html`<${List} what="readers" path=${path`queues/${q.vhost}/${q.name}/readers`} columns=${columns} row_key=${place} sort="lag" reverse live_out=${list}
+  return html`<${List} what="readers" path=${path`queues/${q.vhost}/${q.name}/readers`} columns=${columns} row_key=${place} sort="lag" reverse
     empty="The stream has no named readers or fed queues. A consumer with x-stream-automatic-offset-tracking is the first, and a queue with x-stream-source the second." />`;
 }
 

@@ -1,13 +1,13 @@
 // Declaring a queue, with its retries as fields rather than as names to remember.
-import { path, put } from '../js/api.js';
-import { Form, ask, done } from '../js/dialog.js';
-import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
+import { path } from '../js/api.js';
+import { Change, add, to_put } from '../js/change.js';
+import { Check, Choice, Pairs, Text, Vhost, object_of, useForm, with_texts } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
-import { useVhosts } from './exchanges.js';
+import { own_vhost } from '../js/live.js';
 import { FLOW_KEYS, Preview, RetryFields, SUGGESTED_RETRY, argument_of, retry_values } from './schedule.js';
 
 export const QUEUE_ARGUMENTS = {
-  'x-dead-letter-exchange': 'exchange that receives dead letters; "" is the default exchange',
+  'x-dead-letter-exchange': 'exchange that receives dead letters; empty is the default exchange',
   'x-dead-letter-routing-key': 'routing key for dead letters; by default they keep their own',
   'x-message-ttl': 'milliseconds until a message expires',
   'x-expires': 'milliseconds until an unused queue is deleted',
@@ -23,33 +23,32 @@ export const QUEUE_ARGUMENTS = {
     .map(([key, , hint]) => [key === 'rate' ? 'x-rate-limit' : `x-${key.replaceAll('_', '-')}`, hint])),
 };
 
+const NAMES = ['x-dead-letter-exchange', 'x-dead-letter-routing-key', 'x-stream-source'];
 const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quorum', 'quorum: stores every message'], ['stream', 'stream: keeps messages for many readers']];
 const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention removes whole' };
 
-function DeclareQueue({ close, vhost }) {
-  const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost, name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
+function DeclareQueue() {
+  const [v, change] = useForm({ vhost: own_vhost(), name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
   const [retry, set_retry] = useState({ ...SUGGESTED_RETRY, limit: '10' });
   const stream = v.type === 'stream';
-  const send = async () => {
-    const args = object_of(v.rows);
+  const request = () => {
+    const args = object_of(with_texts(v.rows, NAMES));
     if (v.type) args['x-queue-type'] = v.type;
     if (stream && v.age.trim()) args['x-max-age'] = v.age.trim();
     if (stream && v.mib) args['x-max-length-bytes'] = Number(v.mib) * 2 ** 20;
-    if (!stream && v.dead.trim() !== '') {
+    if (!stream && v.dead) {
       args['x-dead-letter-exchange'] = '';
-      args['x-dead-letter-routing-key'] = v.dead.trim();
+      args['x-dead-letter-routing-key'] = v.dead;
     }
     if (!stream && retries) for (const [key, value] of Object.entries(retry_values(retry))) args[argument_of(key)] = value;
-    await put(path`queues/${v.vhost}/${v.name}`, { durable: stream || v.durable, auto_delete: !stream && v.auto_delete, arguments: args });
-    return v;
+    return to_put(path`queues/${v.vhost}/${v.name}`, { durable: stream || v.durable, auto_delete: !stream && v.auto_delete, arguments: args });
   };
   return html`
-    <${Form} close=${close} action="Declare" send=${send}>
+    <${Change} action="Declare" request=${request}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required is_name />
+        <${Vhost} value=${v.vhost} onChange=${(vhost) => change({ vhost })} />
       </div>
       <${Choice} label="Queue type" value=${v.type} onChange=${(type) => change({ type })} options=${TYPES} />
       ${stream ? html`<div class="row two">
@@ -58,7 +57,7 @@ function DeclareQueue({ close, vhost }) {
       </div>` : html`
       <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
       <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
-      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })}
+      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })} is_name
         hint="declare that queue separately; without one, a message that uses up its attempts is kept only for a while, in the trash" />
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
@@ -68,7 +67,4 @@ function DeclareQueue({ close, vhost }) {
     <//>`;
 }
 
-export async function declare_queue(vhost) {
-  const made = await ask('Declare a queue', (close) => html`<${DeclareQueue} close=${close} vhost=${vhost || '/'} />`);
-  if (made) done(`Queue ${made.name} was declared.`);
-}
+export const declare_queue = () => add('Declare a queue', html`<${DeclareQueue} />`);

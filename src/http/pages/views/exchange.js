@@ -1,7 +1,8 @@
 // One exchange: its bindings, publishing, deleting it.
-import { del, path, post, query } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
-import { count, many, rate } from '../js/format.js';
+import { path, query } from '../js/api.js';
+import { Change, confirm_change, to_delete, to_post } from '../js/change.js';
+import { ask } from '../js/dialog.js';
+import { count, rate } from '../js/format.js';
 import { Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -12,7 +13,6 @@ import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useSettled } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 import { ExchangeFeatures } from './exchanges.js';
-import { fate_in, trash_fate } from './queue_dead.js';
 import { Publish } from './publish.js';
 
 const pair_path = (vhost, b) => path`bindings/${vhost}/e/${b.source || 'amq.default'}/` +
@@ -23,11 +23,7 @@ export const useBindings = (at) => useLive(at && query(at, { page: 1, page_size:
 
 /** Bindings as rows; `end` is which side is shown: "source" or "destination". */
 export function Bindings({ live, vhost, end, none }) {
-  const drop = async (b) => {
-    const sure = await confirm({ title: 'Remove this binding?', action: 'Remove',
-      text: `${b.source || '(default)'} → ${b.destination}, key "${b.routing_key}". Messages will no longer be routed through this binding.` });
-    if (sure && await attempt(() => del(pair_path(vhost, b) + path`/${b.properties_key}`), 'Binding removed.')) live.again();
-  };
+  const drop = (b) => confirm_change('Remove this binding?', 'Remove', to_delete(pair_path(vhost, b) + path`/${b.properties_key}`));
   const columns = [
     end === 'source'
       ? { key: 'from', label: 'From', cell: (b) => html`<${ExchangeLink} vhost=${vhost} name=${b.source} />` }
@@ -45,21 +41,18 @@ export function Bindings({ live, vhost, end, none }) {
 }
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
-export function Bind({ close, vhost, from, to }) {
+export function Bind({ vhost, from, to }) {
   const [v, change] = useForm({ kind: 'queue', other: '', key: '', rows: [] });
-  const send = async () => {
-    const source = from ?? v.other;
-    const pair = { source, destination: to ?? v.other, destination_type: to !== undefined ? 'queue' : v.kind };
-    await post(pair_path(vhost, pair), { routing_key: v.key, arguments: object_of(v.rows) });
-  };
+  const pair = { source: from ?? v.other, destination: to ?? v.other, destination_type: to !== undefined ? 'queue' : v.kind };
+  const request = () => to_post(pair_path(vhost, pair), { routing_key: v.key, arguments: object_of(v.rows) });
   const kinds = to === undefined && v.kind === 'queue' ? path`queues/${vhost}` : path`exchanges/${vhost}`;
   const names = useLive(query(kinds, { columns: 'name', page: 1, page_size: ROWS_AT_ONCE, name: useSettled(v.other, 250) }), { every: false });
   const offered = (names.data?.items ?? []).map((x) => x.name).filter((n) => n && !n.startsWith('amq.retry'));
   return html`
-    <${Form} close=${close} action="Bind" send=${send}>
+    <${Change} action="Bind" request=${request}>
       <div class="row">
         ${to === undefined && html`<${Choice} label="Destination type" value=${v.kind} onChange=${(kind) => change({ kind })} options=${[['queue', 'queue'], ['exchange', 'exchange']]} />`}
-        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${(other) => change({ other })} required list="bind-names" />
+        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${(other) => change({ other })} required is_name list="bind-names" />
         <${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} hint="for a topic exchange, * matches one word and # matches zero or more" />
       </div>
       <datalist id="bind-names">${offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
@@ -75,17 +68,9 @@ export function Exchange({ of: [vhost, name] }) {
   const out = useBindings(is_default ? null : `${here}/bindings/source`);
   const into = useBindings(is_default ? null : `${here}/bindings/destination`);
   const own = !is_default && !name.startsWith('amq.');
-  const bind = async () => {
-    if (await ask('Bind', (close) => html`<${Bind} close=${close} vhost=${vhost} from=${name} />`)) { done('Binding added.'); out.again(); }
-  };
-  const publish = () => ask('Publish a message', (close) => html`<${Publish} close=${close} vhost=${vhost} exchange=${name} />`);
-  const remove = async () => {
-    const used = out.data?.total_count ?? 0;
-    const trash = live.data.type === 'x-delayed-message' ? ` Its planned messages ${fate_in({ keeps_jobs: live.data.durable })}.${trash_fate(live.data)}` : '';
-    const sure = await confirm({ title: `Delete exchange ${name}?`, action: 'Delete',
-      text: `Its ${many(used, 'binding')} will also be deleted, and publishing to it will fail with 404.${trash} Messages already in queues are kept.` });
-    if (sure && await attempt(() => del(here), `Exchange ${name} was deleted.`)) go(['exchanges']);
-  };
+  const bind = () => ask('Bind', html`<${Bind} vhost=${vhost} from=${name} />`);
+  const publish = () => ask('Publish a message', html`<${Publish} vhost=${vhost} exchange=${name} />`);
+  const remove = () => confirm_change(`Delete exchange ${name}?`, 'Delete', to_delete(here)).then((answers) => answers && go(['exchanges']));
   return html`
     <${Title} note="exchange in vhost ${vhost}" tools=${live.data && html`
         <button onClick=${publish} disabled=${live.data.internal}>Publish …</button>

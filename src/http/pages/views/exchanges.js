@@ -1,10 +1,10 @@
 // Exchanges, and declaring one.
-import { path, put } from '../js/api.js';
-import { Form, ask, done } from '../js/dialog.js';
-import { Check, Choice, Pairs, Text, object_of, useForm } from '../js/form.js';
+import { path } from '../js/api.js';
+import { Change, add, to_put } from '../js/change.js';
+import { Check, Choice, Pairs, Text, Vhost, object_of, useForm, with_texts } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { scope, useLive } from '../js/live.js';
+import { own_vhost, scope, useLive } from '../js/live.js';
 import { Badge, ExchangeLink, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -32,19 +32,15 @@ export function useVhosts() {
   return (live.data ?? []).map((v) => v.name);
 }
 
-function Declare({ close, vhost }) {
-  const vhosts = useVhosts();
-  const [v, change] = useForm({ vhost, name: '', type: 'topic', durable: true, auto_delete: false, internal: false, rows: [] });
-  const send = async () => {
-    const body = { type: v.type, durable: v.durable, auto_delete: v.auto_delete, internal: v.internal, arguments: object_of(v.rows) };
-    await put(path`exchanges/${v.vhost}/${v.name}`, body);
-    return v.name;
-  };
+function Declare() {
+  const [v, change] = useForm({ vhost: own_vhost(), name: '', type: 'topic', durable: true, auto_delete: false, internal: false, rows: [] });
+  const request = () => to_put(path`exchanges/${v.vhost}/${v.name}`,
+    { type: v.type, durable: v.durable, auto_delete: v.auto_delete, internal: v.internal, arguments: object_of(with_texts(v.rows, ['alternate-exchange'])) });
   return html`
-    <${Form} close=${close} action="Declare" send=${send}>
+    <${Change} action="Declare" request=${request}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required />
-        <${Choice} label="Vhost" value=${v.vhost} onChange=${(to) => change({ vhost: to })} options=${(vhosts.length ? vhosts : [v.vhost]).map((n) => [n, n])} />
+        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required is_name />
+        <${Vhost} value=${v.vhost} onChange=${(vhost) => change({ vhost })} />
         <${Choice} label="Type" value=${v.type} onChange=${(type) => change({ type })}
           options=${[['direct', 'direct: exact routing key'], ['topic', 'topic: routing key pattern'], ['fanout', 'fanout: all bindings'], ['headers', 'headers: header values']]} />
       </div>
@@ -58,13 +54,8 @@ function Declare({ close, vhost }) {
 
 export function Exchanges() {
   const vhost = useStore(scope);
-  const list = {};
-  const declare = async () => {
-    const name = await ask('Declare an exchange', (close) => html`<${Declare} close=${close} vhost=${vhost || '/'} />`);
-    if (name) { done(`Exchange ${name} was declared.`); list.again?.(); }
-  };
   return html`
-    <${Title} tools=${html`<button onClick=${declare}>Declare an exchange …</button>`}>Exchanges<//>
-    <${List} what="exchanges" path=${vhost ? path`exchanges/${vhost}` : 'exchanges'} columns=${COLUMNS} live_out=${list}
+    <${Title} tools=${html`<button onClick=${() => add('Declare an exchange', html`<${Declare} />`)}>Declare an exchange …</button>`}>Exchanges<//>
+    <${List} what="exchanges" path=${vhost ? path`exchanges/${vhost}` : 'exchanges'} columns=${COLUMNS}
       row_key=${(x) => x.vhost + ' ' + x.name} sort="name" empty="There are no exchanges that you have access to." />`;
 }

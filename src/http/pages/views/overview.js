@@ -98,7 +98,7 @@ export function Overview() {
     <${Title} note=${vhost ? `vhost ${vhost}` : ''}>Overview<//>
     <${Attention} vhost=${vhost} />
     <${Loaded} live=${live}>${(o) => html`
-      ${o.object_totals.queues === 0 && html`<${FirstSteps} vhost=${vhost} changed=${live.again} />`}
+      ${o.object_totals.queues === 0 && html`<${FirstSteps} />`}
       ${o.object_totals.queues + o.object_totals.connections > 0 && html`<${Totals} overview=${o} failures=${failures} />`}
       <${LastDay} vhost=${vhost} />
       <${RateCharts} id=${'overview ' + vhost} live=${live} range=${range} totals />

@@ -1,7 +1,7 @@
 // Publishing one message, to an exchange or straight to a queue.
-import { path, post } from '../js/api.js';
-import { Form, done, failed } from '../js/dialog.js';
-import { Area, Check, Pairs, Text, object_of, rows_of, useForm } from '../js/form.js';
+import { path } from '../js/api.js';
+import { Change, to_post } from '../js/change.js';
+import { Area, Check, Pairs, Text, object_of, rows_of, useForm, with_texts } from '../js/form.js';
 import { html } from '../js/lib.js';
 
 const PROPERTIES = {
@@ -9,7 +9,7 @@ const PROPERTIES = {
   priority: '0 to 255', expiration: 'milliseconds until the message expires', timestamp: 'seconds since 1970', content_encoding: '',
   user_id: 'must be the publishing user',
 };
-const TEXTS = new Set(['content_type', 'correlation_id', 'reply_to', 'message_id', 'app_id', 'type', 'expiration', 'content_encoding', 'user_id']);
+const TEXTS = ['content_type', 'correlation_id', 'reply_to', 'message_id', 'app_id', 'type', 'expiration', 'content_encoding', 'user_id', 'cluster_id'];
 
 /** Returns the values of MessageFields for a message of the API, or for a new one. */
 export function message_texts(message) {
@@ -19,12 +19,8 @@ export function message_texts(message) {
 }
 
 /** The reverse of message_texts. */
-export function message_of(v) {
-  const properties = object_of(v.properties);
-  for (const [key, value] of Object.entries(properties)) if (TEXTS.has(key)) properties[key] = String(value);
-  return { payload: v.payload, payload_encoding: v.base64 ? 'base64' : 'string',
-    properties: { ...properties, delivery_mode: v.persistent ? 2 : 1, headers: object_of(v.headers) } };
-}
+export const message_of = (v) => ({ payload: v.payload, payload_encoding: v.base64 ? 'base64' : 'string',
+  properties: { ...object_of(with_texts(v.properties, TEXTS)), delivery_mode: v.persistent ? 2 : 1, headers: object_of(v.headers) } });
 
 /** `more` goes to the payload's field. */
 export const MessageFields = ({ values: v, change, ...more }) => html`
@@ -35,15 +31,11 @@ export const MessageFields = ({ values: v, change, ...more }) => html`
   <${Pairs} label="Properties" rows=${v.properties} onChange=${(properties) => change({ properties })} known=${PROPERTIES} />`;
 
 /** With `queue` the message goes to that queue, through the default exchange. */
-export function Publish({ close, vhost, exchange, queue }) {
+export function Publish({ vhost, exchange, queue }) {
   const [v, change] = useForm({ key: queue ?? '', ...message_texts() });
-  const send = async () => {
-    const answer = await post(path`exchanges/${vhost}/${queue === undefined ? exchange : 'amq.default'}/publish`, { routing_key: v.key, ...message_of(v) });
-    if (answer.routed) done('Message published.');
-    else failed('Published, but no queue accepted the message: either no binding matches the routing key, or the queue refused it.');
-  };
+  const request = () => to_post(path`exchanges/${vhost}/${exchange ?? 'amq.default'}/publish`, { routing_key: v.key, ...message_of(v) });
   return html`
-    <${Form} close=${close} action="Publish" send=${send}>
+    <${Change} action="Publish" request=${request}>
       ${queue === undefined && html`<${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} maxlength="255" />`}
       <${MessageFields} values=${v} change=${change} rows="6" data-first />
     <//>`;

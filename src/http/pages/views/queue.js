@@ -1,6 +1,7 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
 import { may, path, query } from '../js/api.js';
-import { ask, confirm, done } from '../js/dialog.js';
+import { confirm_change, to_delete } from '../js/change.js';
+import { ask, done } from '../js/dialog.js';
 import { bytes, count, duration, failures_in, many, rate, ready_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
@@ -18,7 +19,7 @@ import { protect } from '../rules/protect.js';
 import { QueueSettings } from '../rules/queue_settings.js';
 import { Publish } from './publish.js';
 import { QueueAlerts } from './queue_alerts.js';
-import { QueueDead, QueueDiscarded, QueueTrash, fate_in, remove_messages, trash_fate } from './queue_dead.js';
+import { QueueDead, QueueDiscarded, QueueTrash } from './queue_dead.js';
 import { Held, QueueFlow, pause } from './queue_flow.js';
 import { QueueGroups } from './queue_groups.js';
 import { QueueMessages, QueueUnacked } from './queue_messages.js';
@@ -140,29 +141,16 @@ export function Queue({ of: [vhost, name] }) {
   const stored = useLive(own ? causes_path(vhost, { stored_in: name }) : null).data?.dead;
   const changed = () => { live.again(); flow.again(); };
 
-  const publish = () => ask(`Publish to ${name}`, (close) => html`<${Publish} close=${close} vhost=${vhost} queue=${name} />`).then(live.again);
+  const publish = () => ask(`Publish to ${name}`, html`<${Publish} vhost=${vhost} queue=${name} />`);
   const follow = (what) => (id) => { if (id) { done(`The ${what} has started. Its progress is shown under Failures.`); go(['failures'], { tab: 'redrives' }); } };
   const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`).then(follow('move'));
   const replay = (start) => ask(`Replay ${name}`, (close) => html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${name} replay=${start} />`).then(follow('replay'));
-  const purge = async () => {
-    const n = (q.messages_ready ?? 0) + (q.messages_delayed ?? 0);
-    const sure = await confirm({ title: `Purge ${name}?`, action: 'Purge',
-      text: q.internal ? `${many(q.messages_ready, 'message')} ${fate_in(q)}, and will not be dead-lettered.`
-        : `${many(n, 'message')}, ready, waiting or planned, ${fate_in(q)}. Unacknowledged messages${q.trash_messages > 0 ? ' and the trash' : ''} are kept.` });
-    if (sure && await remove_messages(`${here}/contents`, `${name} was purged.`)) live.again();
-  };
-  const remove = async () => {
-    const sure = await confirm({ title: `Delete ${name}?`, action: 'Delete',
-      text: q.internal ? 'It can be deleted only while it is empty, and is created again when the next message has to wait.'
-        : `The queue and its bindings will be deleted, and its ${many(q.consumers, 'consumer')} will be cancelled. Its ${many(q.messages, 'message')} ${fate_in(q)}.${q.trash_messages > 0 ? trash_fate(q) : ''}` });
-    if (sure && await remove_messages(here, `${name} was deleted.`)) go(['queues']);
-  };
-  const bind = async () => {
-    if (await ask(`Bind ${name}`, (close) => html`<${Bind} close=${close} vhost=${vhost} to=${name} />`)) { done('Binding added.'); bindings.again(); }
-  };
+  const purge = () => confirm_change(`Purge ${name}?`, 'Purge', to_delete(`${here}/contents`));
+  const remove = () => confirm_change(`Delete ${name}?`, 'Delete', to_delete(here)).then((answers) => answers && go(['queues']));
+  const bind = () => ask(`Bind ${name}`, html`<${Bind} vhost=${vhost} to=${name} />`);
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button>`}
-    ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button class="danger" onClick=${() => trim(q).then(live.again)}>Trim …</button>` : html`
+    ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button class="danger" onClick=${() => trim(q)}>Trim …</button>` : html`
       ${own && !q.exclusive && may().policymaker && html`<button onClick=${() => protect(q).then(changed)}>Protect …</button>`}
       ${own && html`<button onClick=${move}>Move …</button>`}
       ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
@@ -193,7 +181,7 @@ export function Queue({ of: [vhost, name] }) {
       ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${group_by} changed=${changed} />`}
       ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
       ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
-      ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} planned=${q.messages_planned} changed=${changed} />`}
+      ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} planned=${q.messages_planned} />`}
       ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} q=${q} ready=${ready} view=${search.view} group_by=${group_by} changed=${changed} />`)}
       ${tab === 'unacked' && html`<${QueueUnacked} q=${q} group_by=${group_by} changed=${changed} />`}
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}

@@ -1,6 +1,6 @@
 // The groups of a queue: the largest or one by its key, their exceptions, and purging one.
-import { del, path, put, query } from '../js/api.js';
-import { Form, ask, attempt, confirm, done } from '../js/dialog.js';
+import { path, query } from '../js/api.js';
+import { Change, confirm_change, edit, to_delete, to_put } from '../js/change.js';
 import { Check, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
@@ -32,14 +32,14 @@ const encoded_key = (group) => (group.key_base64
 
 const exception_text = (e) => [e?.paused && 'paused', e?.limit && `limit ${count(e.limit)}`, e?.rate && `rate ${e.rate}`].filter(Boolean).join(', ');
 
-function Exception({ close, at, exception, effective }) {
+function Exception({ at, exception, effective }) {
   const [v, change] = useForm({ paused: exception?.paused ?? false, limit: String(exception?.limit ?? ''), rate: exception?.rate ?? '' });
-  const send = () => {
+  const request = () => {
     const wanted = { paused: v.paused, ...filled_in({ limit: v.limit, rate: v.rate }) };
-    return wanted.paused || 'limit' in wanted || 'rate' in wanted ? put(at, wanted) : del(at);
+    return wanted.paused || 'limit' in wanted || 'rate' in wanted ? to_put(at, wanted) : to_delete(at);
   };
   return html`
-    <${Form} close=${close} action="Apply" send=${send}>
+    <${Change} action="Apply" request=${request}>
       <p>These settings hold for this key even while it has no messages. An empty field keeps the value of the other groups.</p>
       <${Check} label="paused" hint="the group delivers nothing" value=${v.paused} onChange=${(paused) => change({ paused })} />
       <div class="row">
@@ -50,24 +50,16 @@ function Exception({ close, at, exception, effective }) {
 }
 
 /** `flow` is the answer of GET .../flow. */
-export function QueueGroups({ vhost, name, flow, planned, changed }) {
+export function QueueGroups({ vhost, name, flow, planned }) {
   const { search } = useStore(route);
   const here = path`queues/${vhost}/${name}`;
   const key = useSettled(search.key ?? '', 250);
   const state = search.state ?? '';
   const address_of = (group, rest = '') => `${here}/group${rest}?key=${encoded_key(group)}`;
   const live = useLive(key ? address_of({ key }) : query(`${here}/groups`, { count: LISTED, state }));
-  const reload = () => { live.again(); changed(); };
-
-  const change = async (group) => {
-    const form = (close) => html`<${Exception} close=${close} at=${address_of(group)} exception=${group.exception} effective=${flow.effective} />`;
-    if (await ask(`Settings of ${group.key}`, form)) { done('The settings were saved.'); reload(); }
-  };
-  const purge = async (group) => {
-    const sure = await confirm({ title: `Purge group ${group.key}?`, action: 'Purge',
-      text: `${many(group.ready + group.delayed, 'message')}, ready, waiting, planned or halted, will be lost. Unacknowledged messages are kept.` });
-    if (sure && await attempt(() => del(address_of(group, '/contents')), (answer) => `${many(answer.message_count, 'message')} purged.`)) reload();
-  };
+  const change = (group) => edit(`Settings of ${group.key}`, address_of(group),
+    ({ exception }) => html`<${Exception} at=${address_of(group)} exception=${exception} effective=${flow.effective} />`);
+  const purge = (group) => confirm_change(`Purge group ${group.key}?`, 'Purge', to_delete(address_of(group, '/contents')));
   const columns = [
     { key: 'key', label: 'Key', cell: (g) => html`<${Name} to=${!g.key_base64 && g.key && link(['failures'], { vhost, stored_in: name, group: g.key, state: 'any' })}>${g.key}<//>
       ${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
@@ -91,7 +83,7 @@ export function QueueGroups({ vhost, name, flow, planned, changed }) {
     </div>
     ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}
     <${Loaded} live=${live}>${(data) => (data.length === 0
-      ? html`<${Empty}>${state ? 'No group with messages is in this state.' : 'No message has a key.'} Look up a key to see or change its own settings.<//>` : html`
+      ? html`<${Empty}>${state ? 'No group is in this state.' : 'No message has a key.'} Look up a key to see or change its own settings.<//>` : html`
       <${Rows} label="Groups" columns=${columns} rows=${[data].flat()} row_key=${encoded_key} />
       ${data.length === LISTED && html`<p class="quiet">These are the ${LISTED} largest. Look up any other group by its key.</p>`}`)}<//>`;
 }

@@ -1,6 +1,7 @@
 // The ready and the unacknowledged messages of a queue, and getting the oldest ones as a consumer would.
-import { path, post } from '../js/api.js';
-import { confirm, failed } from '../js/dialog.js';
+import { look, path } from '../js/api.js';
+import { confirm_change, to_post } from '../js/change.js';
+import { failed } from '../js/dialog.js';
 import { count } from '../js/format.js';
 import { Choice, Text, useForm } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
@@ -18,27 +19,20 @@ const MODES = [
   ['reject_requeue_true', 'Reject: requeue them for retry'],
   ['reject_requeue_false', 'Dead-letter: reject without requeue'],
 ];
-const ASKED = {
-  ack_requeue_false: ['Remove these messages?', 'They are shown here once and removed from the queue.', 'Remove them'],
-  reject_requeue_true: ['Reject these messages?', 'Each rejection counts as a failed delivery. The message is requeued, after a delay if the queue has retries, or is dead-lettered if it has exceeded the delivery limit.', 'Reject them'],
-  reject_requeue_false: ['Dead-letter these messages?', 'They go to the dead-letter exchange, or are lost for good if the queue has none.', 'Dead-letter them'],
-};
+const VERBS = { ack_requeue_false: 'Remove', reject_requeue_true: 'Reject', reject_requeue_false: 'Dead-letter' };
 
-function Get({ vhost, name, q, done }) {
+function Get({ vhost, name, q }) {
   const [v, change] = useForm({ count: '10', mode: 'ack_requeue_true', encoding: 'auto' });
   const [got, set_got] = useState(null);
   const [busy, set_busy] = useState(false);
+  const verb = VERBS[v.mode];
   async function get(event) {
     event.preventDefault();
-    const asked = ASKED[v.mode];
-    if (asked && !(await confirm({ title: asked[0], text: `${asked[1]} (Up to ${v.count}, oldest first.)`, action: asked[2] }))) return;
+    const [at, body] = [path`queues/${vhost}/${name}/get`, { count: Number(v.count), ackmode: v.mode, encoding: v.encoding, truncate: 50000 }];
     set_busy(true);
-    try {
-      set_got(await post(path`queues/${vhost}/${name}/get`, { count: Number(v.count), ackmode: v.mode, encoding: v.encoding, truncate: 50000 }));
-      done();
-    } catch (error) {
-      failed(error.message);
-    }
+    const messages = verb ? (await confirm_change(`${verb} these messages?`, `${verb} them`, to_post(at, body)))?.[0].items
+      : await look(at, body).catch((error) => failed(error.message));
+    set_got(messages ?? got);
     set_busy(false);
   }
   return html`
@@ -47,7 +41,7 @@ function Get({ vhost, name, q, done }) {
         <${Text} label="How many" type="number" min="1" max="1000" value=${v.count} onChange=${(n) => change({ count: n })} required />
         <${Choice} label="Action" value=${v.mode} onChange=${(mode) => change({ mode })} options=${MODES} />
         <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
-        <button class="primary" disabled=${busy}>${ASKED[v.mode] ? 'Get …' : 'Get'}</button>
+        <button class="primary" disabled=${busy && !verb}>${verb ? 'Get …' : 'Get'}</button>
       </form>
       <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_waiting > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>
     <//>
@@ -59,7 +53,7 @@ function Get({ vhost, name, q, done }) {
 export function QueueMessages({ q, ready, view, ...more }) {
   const { vhost, name } = q;
   const to = (search) => link(['queues', vhost, name], search);
-  if (view === 'get') return html`<${Get} vhost=${vhost} name=${name} q=${q} done=${more.changed} />`;
+  if (view === 'get') return html`<${Get} vhost=${vhost} name=${name} q=${q} />`;
   return html`
     <p class="lead quiet">The newest come first. <a href=${to({ tab: 'messages', view: 'get' })}>Get, remove or reject the oldest</a></p>
     <${MessageList} ...${more} vhost=${vhost} fixed=${{ queue: name, state: 'ready', unacked: 'false' }} with_causes=${false} known=${ready > COUNTED_MAX && { ready }}

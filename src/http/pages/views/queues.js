@@ -1,10 +1,10 @@
 // All queues: sorted, filtered and paged by the API, so that ten thousand are as quick as ten.
-import { del, path, vhost_header } from '../js/api.js';
+import { path, vhost_header } from '../js/api.js';
+import { confirm_change, to_delete } from '../js/change.js';
 import { SmallChart } from '../js/chart.js';
-import { confirm, done, failed } from '../js/dialog.js';
 import { bytes, count, duration, many, rate, ready_in, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
-import { html, useEffect, useState } from '../js/lib.js';
+import { html, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
 import { Badge, Name, QueueFeatures, QueueLink } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
@@ -92,22 +92,6 @@ const WANTED = ['name', 'vhost', 'type', 'durable', 'exclusive', 'auto_delete', 
   'messages_ready', 'messages_unacknowledged', 'messages_delayed', 'messages_waiting', 'consumers', 'disk_bytes', 'trash_messages', 'message_stats.publish_details',
   'message_stats.deliver_get_details', 'message_stats.ack_details', 'messages_ready_details', 'messages_waiting_details', 'oldest_ready_age_ms', 'work_time_ms'].join();
 
-/** The same to each of them, a few at once; tells how many it did not work for, and why. */
-async function to_each(keys, work, what) {
-  const left = [...keys];
-  const problems = [];
-  const worker = async () => {
-    for (let key = left.pop(); key !== undefined; key = left.pop()) {
-      const [vhost, name] = JSON.parse(key);
-      try { await work(vhost, name); } catch (error) { problems.push(`${name}: ${error.message}`); }
-    }
-  };
-  await Promise.all([worker(), worker(), worker(), worker()]);
-  const worked = keys.size - problems.length;
-  if (worked) done(`${many(worked, 'queue')} ${what}.`);
-  if (problems.length) failed(`${count(problems.length)} not ${what}. ${problems.slice(0, 3).join(' · ')}`);
-}
-
 export function Queues() {
   const vhost = useStore(scope);
   const [picked, pick] = useState(new Set());
@@ -115,33 +99,19 @@ export function Queues() {
   const failures = useLive('failures', { headers: vhost_header(vhost) }).data;
   const companions = search.companions === '1' || /amq\\?\.r/i.test(search.name ?? '');
   const columns = columns_of(dead_letter_counts(failures), useLive('attention', { headers: vhost_header(vhost) }).data);
-  const list = {};
-  useEffect(() => pick(new Set()), [vhost]);
-
-  const reload = () => list.again?.();
-  const each = async (verb, text, work, what) => {
-    const names = [...picked].map((key) => JSON.parse(key)[1]);
-    const sure = await confirm({ title: `${verb} ${many(picked.size, 'queue')}?`, action: `${verb} them`,
-      text: html`<p>${text}</p><ul class="plain-list">${names.slice(0, 10).map((n) => html`<li key=${n} class="name">${n}</li>`)}
-        ${names.length > 10 && html`<li>and ${count(names.length - 10)} more</li>`}</ul>` });
-    if (!sure) return;
-    await to_each(picked, work, what);
-    pick(new Set());
-    reload();
-  };
-  const kept = 'The trash keeps the messages of durable queues with retries or job settings, as far as it has room.';
-  const remove = () => each('Delete', `The queues, their bindings and all their messages will be deleted. ${kept}`, (v, n) => del(path`queues/${v}/${n}`), 'deleted');
+  const to_each = (verb, part) => confirm_change(`${verb} ${many(picked.size, 'queue')}?`, `${verb} them`,
+    [...picked].map((key) => JSON.parse(key)).map(([place, name]) => to_delete(path`queues/${place}/${name}` + part))).then((answers) => answers && pick(new Set()));
   const tools = picked.size > 0 && html`
     <span>${count(picked.size)} selected</span>
-    <button class="danger" onClick=${() => each('Purge', `All messages that are ready, planned or waiting for retry will be removed. ${kept}`, (v, n) => del(path`queues/${v}/${n}/contents`), 'purged')}>Purge …</button>
-    <button class="danger" onClick=${remove}>Delete …</button>
+    <button class="danger" onClick=${() => to_each('Purge', '/contents')}>Purge …</button>
+    <button class="danger" onClick=${() => to_each('Delete', '')}>Delete …</button>
     <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`;
   const companion_choice = html`
     <label class="check" title="These internal queues show the waiting and planned messages of their owners"><input type="checkbox" checked=${companions}
       onChange=${(e) => search_for({ companions: e.target.checked ? '1' : '', page: '' }, true)} /><span>show amq.retry-*</span></label>`;
   return html`
-    <${Title} tools=${html`<button onClick=${() => declare_queue(vhost).then(reload)}>Declare a queue …</button>`}>Queues<//>
-    <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of} live_out=${list}
+    <${Title} tools=${html`<button onClick=${() => declare_queue()}>Declare a queue …</button>`}>Queues<//>
+    <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of}
       sort="trouble" orders=${[{ sort: 'trouble', label: 'Trouble' }]} fixed=${{ columns: WANTED, hide_companions: String(!companions), lengths_age: 600, lengths_incr: 20 }}
-      more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools} instead=${html`<${FirstSteps} vhost=${vhost} changed=${reload} />`} /></div>`;
+      more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools} instead=${html`<${FirstSteps} />`} /></div>`;
 }
