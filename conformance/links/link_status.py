@@ -340,6 +340,17 @@ def test_H5_tarrymqctl_steers_shovels_and_webhooks(site: Site, tmp_path: Path) -
     assert site.json("shovel_status", "name") == [{"name": "hook"}]
 
 
+def test_a_webhook_that_fails_shows_its_backlog(site: Site) -> None:
+    site.webhook("hook")
+    site.publish("hooks", 3)
+    row = r"^/ +hook +running +failing +hooks .* 0 +0 +3 +messages that are not due yet .*refused"
+    until(lambda: re.search(row, site.run("list_shovels")[0], re.M), "it is failing")
+    site.api("PUT", "queues/%2F/hooks/flow", {"breaker_failures": 2})
+    site.publish("hooks", 5)
+    until(lambda: "open breaker" in (site.api("GET", "shovels/%2F/hook")["waiting_for"] or ""), "the breaker opens")
+    assert site.api("GET", "shovels/%2F/hook")["health"] == "failing"
+
+
 def test_H5_tarrymqctl_steers_federation(site: Site) -> None:
     site.run("add_federation_upstream", "old", site.far, "--prefetch-count", "5")
     assert site.json("list_federation_upstreams") == [

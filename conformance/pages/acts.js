@@ -118,7 +118,7 @@ check('several queues are deleted at once, after one question', async (world) =>
 
 check('an exchange is declared, bound, published to, unbound and deleted', async (world) => {
   // Its figures may be asked for once more while it goes.
-  const { page, troubles } = await admin(world, { expect_status: (r) => r.status() === 404 && r.url().includes('by-hand') });
+  const { page, troubles } = await admin(world, { expect_status: (r) => [404, 409].includes(r.status()) && r.url().includes('by-hand') });
   const { api, base } = world;
   await api.call('PUT', 'queues/%2F/taker', { durable: true });
   await visit(page, base, 'exchanges');
@@ -136,18 +136,17 @@ check('an exchange is declared, bound, published to, unbound and deleted', async
   await button(page, 'Publish').click();
   await dialog.getByLabel('Routing key').fill('b');
   await in_dialog(page, 'Publish').click();
-  await page.getByText('no queue accepted the message').waitFor();
-  await button(page, 'Publish').click();
+  await dialog.getByText('no binding matches').waitFor();
   await dialog.getByLabel('Routing key').fill('a.b');
   await in_dialog(page, 'Publish').click();
   await page.getByText('Published a message').waitFor();
   await until('the message', async () => (await queue(api, 'taker')).messages_ready === 1);
   await button(page, 'Remove the binding a.#').click();
   await in_dialog(page, 'Remove').click();
-  await page.getByText('Binding removed').waitFor();
+  await page.getByText('Removed the binding').waitFor();
   await button(page, 'Delete').click();
   await in_dialog(page, 'Delete').click();
-  await page.getByText('Exchange by-hand was deleted').waitFor();
+  await page.getByText("Deleted the exchange 'by-hand'").waitFor();
   await api.call('DELETE', 'queues/%2F/taker');
   none(troubles);
 });

@@ -239,13 +239,13 @@ check('groups are listed, looked up, limited and purged, whatever their keys', S
     await looks_right(page, 'flow-groups');
     await button(page, 'Purge a\ufffd').click();
     await button(dialog(page), 'Purge').click();
-    await page.getByText('4 messages purged').waitFor();
+    await page.getByText('Purged 4 messages').waitFor();
     await page.getByLabel('Filter by state').selectOption('halted');
     await shows([LONG]);
     await page.getByLabel('Look up a key').fill('..');
     await button(page, 'Purge ..').click();
     await button(dialog(page), 'Purge').click();
-    await page.getByText('3 messages purged').waitFor();
+    await page.getByText('Purged 3 messages').waitFor();
     await page.getByLabel('Look up a key').fill('unknown');
     await page.getByRole('row', { name: 'unknown idle' }).waitFor();
     await page.getByLabel('Look up a key').fill(MARKUP);

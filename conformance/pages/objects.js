@@ -242,7 +242,7 @@ async function expect_message(channel, queue, turn, but = '') {
   expect(Buffer.concat(chunks).includes(Buffer.concat([Buffer.from('h0 “名”l'), long])), 'the long header has changed');
 }
 
-check('a publish delivers what was typed, shows up in the list, and keeps its form if no queue takes it', [409], async ({ channel, go, page }) => {
+check('a publish delivers what was typed, shows up in the list, and keeps its form if no queue takes it', [409], async ({ channel, go, page, send }) => {
   await channel.assertQueue('jobs');
   await channel.assertQueue('events', { arguments: { 'x-queue-type': 'stream' } });
   await go('queues/$/jobs?tab=messages');
@@ -253,11 +253,12 @@ check('a publish delivers what was typed, shows up in the list, and keeps its fo
     await page.locator('.found').getByText(odd_text(turn).trim()).first().waitFor();
     await expect_message(channel, 'jobs', turn);
   }
+  await send('events', 30);
   await go('queues/$/events?tab=messages');
-  await page.getByText('No message was found').waitFor();
-  await fill(page, 'Publish', { Payload: 'the first event' });
+  await page.locator('.found').getByText('m19').waitFor();
+  await fill(page, 'Publish', { Payload: 'the newest event' });
   await submit(page, 'Publish');
-  await page.locator('.found').getByText('the first event').waitFor();
+  await page.locator('.found').getByText('the newest event').waitFor();
 
   await go('exchanges/$/amq.direct');
   await fill(page, 'Publish', { 'Routing key': ODD_TEXTS[3], Payload: 'a long text' });

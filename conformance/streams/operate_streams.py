@@ -77,7 +77,7 @@ def mistakes_get_400_and_change_nothing(site: Site) -> None:
             ("POST", at + "/trim", {"before": 1, "dry_run": True}, "unknown key 'dry_run'"),
             ("POST", at + "/trim", {"before": 1767225600000}, "write 2026-01-01T00:00:00Z"),
             ("PUT", at + "/reader?name=r", {"offset": "1767225600000"}, "far beyond the end"),
-            ("POST", at + "/trim?dry_run=true", {"before": 1}, "no dry run"),
+            ("PUT", at + "/reader?name=r", {"offset": 4500}, "beyond the end of"),
             ("PUT", at + "/reader?name=" + "r" * 256, {"offset": 0}, "1 to 255 bytes"),
             ("POST", at + "/replay", {"from": 2, "to": 1}, "later than"),
             ("POST", at + "/replay", {"from": "1h", "to": "2h"}, "later than"),
@@ -126,13 +126,15 @@ def st95_readers_are_moved_and_show_their_lag(site: Site) -> None:
     check("\x1b" not in site.run("list_readers", "lagging")[0], "a name reaches the terminal as it is")
     contains(site.metrics(), 'queue="lagging",kind="queue",reader="workers"} 0\n', '\\"c\\" \x1b[2J\u00e4"} 7\n')
     check(len(site.api("GET", at + "?consumer_details_max=1")["reader_details"]) == 1, "the limit")
-    site.run("move_reader", "lagging", "workers", "-2", "--fed-queue")
+    check(site.json("move_reader", "lagging", ODD_NAME, "10") == {"offset": 10, "skipped": 7}, "a move to the end")
+    contains(site.run("move_reader", "lagging", "workers", "11", "--fed-queue", status=REFUSED)[1], "beyond the end")
+    contains(site.run("move_reader", "lagging", "workers", "-2", "--fed-queue")[0], "repeated: 2")
     check(site.payloads("workers", 2) == ["m8", "m9"], "the feed was not moved")
     site.api("DELETE", f"{at}/reader?name={quote(ODD_NAME)}")
     site.run("forget_reader", "lagging", ODD_NAME, status=NOT_FOUND)
     check([one["text"] for one in site.api("GET", "audit?name=lagging&action=change")["items"]] == [
         f"removed the place of the reader '{ODD_NAME}'", "changed the place of the fed queue 'workers'",
-        f"changed the place of the reader '{ODD_NAME}'"], "the audit record")
+        *[f"changed the place of the reader '{ODD_NAME}'"] * 2], "the audit record")
     check(site.findings("workers")[0][1] == "no_consumer", "a fed queue is a queue")
     site.api("DELETE", at)
     check(site.findings("workers")[0] == (

@@ -67,6 +67,12 @@ class ParameterManager final : public ParameterOperations {
     change.commit(success(is_new));
   }
 
+  Result<void, PeerError> check(ParameterInfo parameter) override {
+    if (!parameter.link) return {};
+    resolve_link_times(parameter);
+    return check_link_parameter(core_, parameter);
+  }
+
   void remove(std::string component, std::string vhost, std::string name,
               Answer<void> answer) override {
     RegistryChange change(core_, answer);

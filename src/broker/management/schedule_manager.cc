@@ -99,6 +99,7 @@ void ScheduleManager::put(ScheduleRequest request, Answer<bool> answer) {
   std::string header;
   if (auto way = route_turn(core_, spec, request.owner, now, 0, header); !way && !request.imported)
     return answer(way.error().code == 404 ? bad_request(way.error().text) : way.error());
+  if (request.is_dry_run) return answer(success(false));
   auto schedule = std::make_shared<Schedule>(spec, ScheduleState{.done_ms = now});
 
   RegistryChange change(core_, answer);

@@ -196,17 +196,20 @@ void foresee_trash(Context& context, Request& request, const QueueInfo& queue, u
       fitting_in_trash(erases ? 0 : context.broker.queues->room_in_trash(queue),
                        queue.numbers[Figure::messages], queue.numbers[Figure::message_bytes]);
   report.messages_lost = messages - std::min(messages, kept);
-  const std::string them = messages == 1 ? "it" : "them";
-  if (kept >= messages) return report.notes.push_back("The trash will keep " + them + ".");
+  if (kept >= messages) {
+    report.summary += messages == 1 ? " The trash will keep it." : " The trash will keep them.";
+    return;
+  }
   if (kept > 0) {
     return report.warnings.push_back("The trash has room for about " +
                                      counted(kept, "message", "messages") +
                                      ", and the others will be lost.");
   }
-  const char* why = erases || queue.type == QueueType::stream ? ""
-                    : queue.keeps_jobs ? ", because the trash is full or turned off"
-                                       : ", because the trash is only for durable queues with "
-                                         "retries or job settings";
+  const char* why = queue.keeps_jobs
+                        ? ", because the trash is full or turned off"
+                        : ", because the trash is only for durable queues with retries "
+                          "or job settings, and for their dead-letter queues";
+  if (erases || queue.type == QueueType::stream) why = "";
   report.warnings.push_back(std::string(messages == 1 ? "It" : "They") + " will be lost" + why +
                             ".");
 }

@@ -26,7 +26,8 @@ Answer<bool> declared(std::shared_ptr<Request> request, Responder responder);
 std::string names_in_words(const NamedQueues& all, const char* one, const char* many,
                            bool shows_names = true);
 
-/// Adds to a dry run that so many messages leave the queue, and whether its trash will keep them.
+/// Adds to a dry run, whose summary has counted them, that so many messages leave the queue, and
+/// whether its trash will keep them.
 void foresee_trash(Context& context, Request& request, const QueueInfo& queue, uint64_t messages);
 void note_unacked(Report& report, uint64_t count);
 /// Returns the sentence that says where removed messages are, with a space before it, or "".

@@ -16,6 +16,10 @@
 namespace tarry::http {
 namespace {
 
+constexpr const char* kPlaceIsLost = "Its place in the stream will be lost.";
+constexpr const char* kCollectedAreLost =
+    "The messages that it has collected from the exchange and not yet moved will be lost.";
+
 Json parameter_json(const ParameterInfo& parameter, const Caller& caller) {
   const bool global = parameter.component.empty();
   const std::string owner = parameter.link ? parameter.link->owner : "";
@@ -87,21 +91,32 @@ std::string parameter_in_words(const Request& request, const Json& value) {
   return std::string("the ") + kind + " '" + named.name + "' in vhost '" + named.vhost + "'";
 }
 
-/// Fills in the report of a PUT, and returns true if that was all that the request asks for.
-bool report_put(Context& context, Request& request, const ParameterInfo& next, const Json& value) {
+void warn_of_lost_progress(Report& report, const LinkRecord& link, const Json& old,
+                           const Json& next) {
+  const auto changes = [&](const char* key) {
+    return audit_field(old, key) != audit_field(next, key);
+  };
+  if (link.remaining)
+    report.warnings.emplace_back("It begins again to count the messages after which it ends.");
+  if (link.bookmark && (changes("src-queue") || changes("src-consumer-args")))
+    report.warnings.emplace_back(kPlaceIsLost);
+  if (old.contains("src-exchange") && !next.contains("src-exchange"))
+    report.warnings.emplace_back(kCollectedAreLost);
+}
+
+void report_put(Context& context, Request& request, const ParameterInfo& next, const Json& value) {
   const auto old = context.broker.parameters->find(next.component, next.vhost, next.name);
+  const bool is_planned = request.audit.is_dry_run;
   Report& report = request.report;
-  const std::string what = parameter_in_words(request, value) + ".";
-  if (!request.audit.is_dry_run) {
-    report.summary = (old ? "Changed " : "Created ") + what;
-    return false;
-  }
-  report.summary = (old ? "This will change " : "This will create ") + what;
-  if (!old) return true;
-  report.notes = replaced_fields({{"value", Json::parse(old->value_json, nullptr, false)}},
-                                 {{"value", value}});
-  if (old->link && next.link) warn_of_new_owner(report, old->link->owner, next.link->owner);
-  return true;
+  report.summary = old ? (is_planned ? "This will change " : "Changed ")
+                       : (is_planned ? "This will create " : "Created ");
+  report.summary += parameter_in_words(request, value) + ".";
+  if (!old || !is_planned) return;
+  const Json stored = Json::parse(old->value_json, nullptr, false);
+  report.notes = replaced_fields({{"value", stored}}, {{"value", value}});
+  if (!old->link || !next.link) return;
+  warn_of_new_owner(report, old->link->owner, next.link->owner);
+  warn_of_lost_progress(report, *old->link, stored, value);
 }
 
 /// A PUT starts a link anew, so it cannot bring back a pause, a place or collected messages.
@@ -117,11 +132,9 @@ void report_deletion(Request& request, const ParameterInfo& old) {
   if (!collects) {
     report.notes.emplace_back("The messages that it has not moved stay at their source.");
   } else if (is_planned) {
-    report.warnings.emplace_back(
-        "The messages that it has collected from the exchange and not yet moved will be lost.");
+    report.warnings.emplace_back(kCollectedAreLost);
   }
-  if (link.bookmark && is_planned)
-    report.warnings.emplace_back("Its place in the stream will be lost.");
+  if (link.bookmark && is_planned) report.warnings.emplace_back(kPlaceIsLost);
   const bool has_state = collects || link.paused || link.held || link.bookmark || link.remaining ||
                          value.contains("src-delete-after-duration");
   if (!has_state && may_put_back(request, link.owner))
@@ -194,9 +207,10 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
     if (!owner) return responder.send(owner.error());
     parameter.link = LinkRecord{*owner};
   }
-  if (report_put(context, *request, parameter, (*body)["value"]))
-    return responder.send(Response::no_content());
+  report_put(context, *request, parameter, (*body)["value"]);
   parameter.value_json = (*body)["value"].dump();
+  if (request->audit.is_dry_run)
+    return no_content(responder)(context.broker.parameters->check(std::move(parameter)));
   context.broker.parameters->put(std::move(parameter), created_or_updated(responder));
 }
 

@@ -67,14 +67,13 @@ void set_schedule(Context& context, std::shared_ptr<Request> request, Responder 
   wanted.spec.vhost = request->capture(0);
   wanted.spec.name = request->capture(1);
   wanted.owner = *owner;
-  if (request->audit.is_dry_run) {
-    if (const auto old = context.broker.schedules->find(wanted.spec.vhost, wanted.spec.name)) {
-      warn_of_new_owner(request->report, old->state.owner, *owner);
-      if (!may_use_message(*request, *old))
-        request->report.warnings.emplace_back("This replaces its message, which you may not see.");
-    }
-    return responder.send(Response::no_content());
-  }
+  wanted.is_dry_run = request->audit.is_dry_run;
+  const auto old = wanted.is_dry_run
+                       ? context.broker.schedules->find(wanted.spec.vhost, wanted.spec.name)
+                       : std::nullopt;
+  if (old) warn_of_new_owner(request->report, old->state.owner, *owner);
+  if (old && !may_use_message(*request, *old))
+    request->report.warnings.emplace_back("This replaces its message, which you may not see.");
   // The record must never fall back on the body.
   request->audit.value = to_json(wanted.spec, false);
   context.broker.schedules->put(std::move(wanted), created_or_updated(responder));

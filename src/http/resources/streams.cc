@@ -98,7 +98,9 @@ Response answer_change(Request& request, StreamChange::Kind kind, const StreamOu
     return Response::json({{"first_offset", done.offset}, {"message_count", done.messages}});
   }
   report_move(request, done);
-  return Response::json(Json{{"offset", done.offset}});
+  Json answer{{"offset", done.offset}};
+  if (done.messages > 0) answer[done.offset > done.from ? "skipped" : "repeated"] = done.messages;
+  return Response::json(answer);
 }
 
 void change_stream(Context& context, std::shared_ptr<Request> request, Responder responder,

@@ -376,6 +376,7 @@ struct FakePolicyOperations : PolicyOperations, virtual FakeState {
 };
 
 struct FakeParameterOperations : ParameterOperations, virtual FakeState {
+  Result<void, PeerError> check(ParameterInfo) override { return {}; }
   std::vector<ParameterInfo> list() override { return parameter_list; }
   std::optional<ParameterInfo> find(const std::string& component, const std::string& vhost,
                                     const std::string& name) override {

@@ -317,6 +317,23 @@ TEST_F(HeldBack, F41_ThePurgeOfAGroupTakesItsReadyAndWaitingMessagesForGood) {
   EXPECT_EQ(dead(), "");
 }
 
+TEST_F(HeldBack, ARemovalTakesNoMoreThanWasConfirmed) {
+  use_groups();
+  apply();
+  send("a1 a2 a3 b1");
+  gets(1);
+  const auto code = [](const std::optional<PeerError>& error) { return error ? error->code : 0; };
+  EXPECT_EQ(code(await<GroupAnswer>([&](auto done) { queue_->purge_group("a", done, 1); }).error),
+            412);
+  on_shard([&] { queue_->purge(here(), ++token_, {}, false, 2); });
+  EXPECT_EQ(code(last_reply().error), 412);
+  on_shard([&] { queue_->remove(false, false, here(), ++token_, false, 3); });
+  EXPECT_EQ(code(last_reply().error), 412);
+  EXPECT_EQ(ready(), 3u);
+  on_shard([&] { queue_->purge(here(), ++token_, {}, false, 3); });
+  EXPECT_EQ(last_reply().messages, 3u);
+}
+
 TEST_F(HeldBack, F41_ThePurgeOfAHaltedGroupLetsNoSuccessorGo) {
   use_groups(GroupOrder::strict);
   apply();

@@ -13,6 +13,8 @@ class ParameterOperations {
   /// The parameter of a link is checked (400), and its link starts anew. An import of what is there
   /// already changes nothing. Any other parameter is only kept. 404: no such vhost.
   virtual void put(ParameterInfo parameter, Answer<bool> answer) = 0;
+  /// Makes the checks of a link that put() makes.
+  virtual Result<void, PeerError> check(ParameterInfo parameter) = 0;
   virtual void remove(std::string component, std::string vhost, std::string name,
                       Answer<void> answer) = 0;
 };

@@ -21,6 +21,7 @@ struct ScheduleRequest {
   bool imported = false;  // It is kept even if it cannot publish now.
   bool held = false;      // It starts paused if it is new.
   std::optional<bool> paused{};  // Without it, a user's pause stays as it is.
+  bool is_dry_run = false;       // It is only checked.
 };
 
 /// The message of a run that a user has asked for.

@@ -10,6 +10,7 @@ import { MessageTable } from '../views/message_table.js';
 import { POINT_HINT, point_of } from './point.js';
 
 const PAGE_SIZE = 20;
+export const NEWEST = `-${PAGE_SIZE}`;
 
 const page_of = async (response) => ({ messages: parse_exactly(await response.text()),
   next: Number(response.headers.get('Tarry-Next-Offset')), at_end: response.headers.get('Tarry-At-End') === 'true' });
@@ -45,7 +46,7 @@ export function StreamMessages({ q, replay }) {
       <${Filter} values=${filter} change=${search_for} brief hidden=${STORED_HIDDEN} state="dead" />
     </div>
     <div class="toolbar">
-      <button onClick=${() => begin_at('')}>Oldest</button><button onClick=${() => begin_at(`-${PAGE_SIZE}`)}>Newest</button>
+      <button onClick=${() => begin_at('')}>Oldest</button><button onClick=${() => begin_at(NEWEST)}>Newest</button>
       <button disabled=${page.busy || page.error || page.at_end} onClick=${() => begin_at(String(page.next))}>Next page</button>
       <button onClick=${() => replay({ from, filter })}>Replay from here …</button>
     </div>

@@ -72,7 +72,7 @@ function LinkForm({ form, old }) {
   const fields = form.fields.flat().filter(([key, , more]) => !more.options || !(key in shown) || more.options.some(([option]) => option === shown[key]));
   const has_field = (key) => fields.some(([other]) => other === key);
   const [v, change] = useForm({ vhost: old?.vhost ?? own_vhost(), name: old?.name ?? '', owner: old?.tarry_owner, texts: mapped(shown, (_, value) => value_text(value)),
-    rows: rows_of(shown).filter(({ key }) => !has_field(key)) });
+    rows: rows_of(shown).filter(({ key, value }) => !has_field(key) && value !== form.defaults?.[key]).map((row) => (row.value === MASK ? { ...row, kind: 'auto' } : row)) });
   const request = () => {
     const typed = fields.filter(([key]) => v.texts[key]).map(([key, , more]) => [key,
       key in shown && v.texts[key] === value_text(shown[key]) ? shown[key] : more.type === 'number' ? exact(v.texts[key]) : v.texts[key]]);

@@ -8,7 +8,7 @@ import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { latest, useLive } from '../js/live.js';
 import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time } from '../js/parts.js';
-import { go, link, route } from '../js/route.js';
+import { go, link, route, search_for } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
@@ -27,7 +27,7 @@ import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
 import { RateCharts, useRange } from './rates.js';
 import { Redrive, RedriveFrom } from './redrive.js';
-import { StreamMessages } from '../streams/browse.js';
+import { NEWEST, StreamMessages } from '../streams/browse.js';
 import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
@@ -141,12 +141,13 @@ export function Queue({ of: [vhost, name] }) {
   const stored = useLive(own ? causes_path(vhost, { stored_in: name }) : null).data?.dead;
   const changed = () => { live.again(); flow.again(); };
 
-  const publish = () => ask(`Publish to ${name}`, html`<${Publish} vhost=${vhost} queue=${name} />`);
+  const publish = () => ask(`Publish to ${name}`, html`<${Publish} vhost=${vhost} queue=${name} />`)
+    .then((answers) => answers && stream && search.tab === 'messages' && search_for({ from: NEWEST }));
   const follow = (what) => (id) => { if (id) { done(`The ${what} has started. Its progress is shown under Failures.`); go(['failures'], { tab: 'redrives' }); } };
   const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`).then(follow('move'));
   const replay = (start) => ask(`Replay ${name}`, (close) => html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${name} replay=${start} />`).then(follow('replay'));
-  const purge = () => confirm_change(`Purge ${name}?`, 'Purge', to_delete(`${here}/contents`));
-  const remove = () => confirm_change(`Delete ${name}?`, 'Delete', to_delete(here)).then((answers) => answers && go(['queues']));
+  const purge = () => confirm_change(`Purge the queue ${name}?`, 'Purge', to_delete(`${here}/contents`));
+  const remove = () => confirm_change(`Delete the ${stream ? 'stream' : 'queue'} ${name}?`, 'Delete', to_delete(here)).then((answers) => answers && go(['queues']));
   const bind = () => ask(`Bind ${name}`, html`<${Bind} vhost=${vhost} to=${name} />`);
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button>`}
