@@ -35,7 +35,8 @@ class Site(Rig):
 @pytest.fixture
 def site(broker: Broker) -> Iterator[Site]:
     broker.flags += ["--trash-max-bytes", "1000000"]
-    with Site(broker.start()) as made:
+    made = Site(broker.start())
+    with made:
         yield made
 
 
