@@ -75,6 +75,8 @@ class IncidentBook {
   Entry* continued_by(const Concern& concern, std::string_view topic);
   /// Says whether an open incident had begun long before a concern that outranks it.
   bool is_earlier(const Survey& survey, const Entry& entry, const Concern& concern) const;
+  /// Returns how many of a concern's deaths belong to the incident that it continues.
+  uint64_t deaths_of(const Entry& entry, const Concern& concern) const;
   void update(const Survey& survey, const Concern& concern, Entry& entry, uint64_t growth);
   Entry& begin(const Survey& survey, const Concern& concern, Severity severity, const char* topic);
   void close(Entry& entry, uint64_t time_of_day_ms);

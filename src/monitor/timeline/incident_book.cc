@@ -163,6 +163,9 @@ IncidentBook::Entry* IncidentBook::continued_by(const Concern& concern, std::str
     if (is_outage(name_of(concern.kind)) ? is_outage(one.kind) : one.severity == Severity::deaths)
       lasting = &one;
   }
+  // A notice would take the new cause, and bring the deaths of its old one along.
+  const bool has_other_cause = lasting && cause && lasting->cause != cause->cause;
+  if (has_other_cause && !lasting->needs_action() && lasting->letters > 0) return of_cause;
   // An outage often has several errors, so only one that is newer than the incident ends it.
   const bool has_new_cause = lasting && lasting->needs_action() && !lasting->cause.empty() &&
                              cause && cause->first_ms > lasting->opened_ms;
@@ -216,6 +219,22 @@ void IncidentBook::take(const Survey& survey, const Concern& concern) {
   update(survey, concern, *entry, growth.value_or(0));
 }
 
+uint64_t IncidentBook::deaths_of(const Entry& entry, const Concern& concern) const {
+  const CauseRow* cause = concern.cause;
+  // An outage goes on while another of its causes comes to the top.
+  if (cause != nullptr && cause->dead + cause->dropped > 0)
+    return cause->cause == entry.cause ? concern.died : 0;
+  if (entry.earlier_died + concern.died <= entry.died) return 0;
+  // The concern has the deaths of the whole queue, whose dead letters somebody has taken away.
+  uint64_t of_others = 0;
+  for (const auto& [id, other] : entries_) {
+    if (id != entry.id && other.queue == entry.queue && other.vhost == entry.vhost &&
+        (other.ended_ms == 0 || other.ended_ms >= entry.began_ms))
+      of_others += other.letters;
+  }
+  return concern.died - std::min(concern.died, of_others);
+}
+
 void IncidentBook::update(const Survey& survey, const Concern& concern, Entry& entry,
                           uint64_t growth) {
   const Incident before = static_cast<const Incident&>(entry);
@@ -240,7 +259,7 @@ void IncidentBook::update(const Survey& survey, const Concern& concern, Entry& e
   // The deaths of a known cause are counted as letters.
   if (is_own || concern.cause == nullptr) {
     entry.failed = std::max(entry.failed, entry.earlier_failed + concern.failed);
-    entry.died = std::max(entry.died, entry.earlier_died + concern.died);
+    entry.died = std::max(entry.died, entry.earlier_died + deaths_of(entry, concern));
   }
   if (before != entry) entry.unsaved = std::max(entry.unsaved, Unsaved::counts);
 }

@@ -119,6 +119,38 @@ TEST_F(Incidents, AnOutageHasItsOwnBeginningAndOnlyItsOwnDeadLetters) {
   EXPECT_EQ(told, (Lines{"notice began", "action began", "notice ended", "action ended"}));
 }
 
+TEST_F(Incidents, AnOutageDoesNotTakeTheDeathsOfTheCauseThatComesToTheTop) {
+  CauseRow few = input, many = bank;
+  few.dead = 101;
+  many.dead = 221;
+  const auto surge = [this](const CauseRow& top) {
+    Concern concern = outage(top);
+    concern.died = top.dead;
+    return concern;
+  };
+  pass(1);
+  pass(1, {surge(few), dead(101, few), dead(221, many)});
+  pass(2, {surge(many), dead(101, few), dead(221, many)});
+  // A redrive has taken all dead letters, so only the count of the whole queue is left.
+  Concern whole = outage(bank);
+  whole.died = 322;
+  pass(2, {whole});
+  pass(1);
+  EXPECT_EQ(stories(), (Lines{"2-5 HTTP 503. 221 messages died.",
+                              "2-7 no address. The backlog reached 50 messages, and 101 died."}));
+}
+
+TEST_F(Incidents, ANoticeKeepsItsCauseOnceItHasDeaths) {
+  Concern notice = failing(5);
+  notice.cause = &input;
+  pass(1);
+  pass(1, {notice, dead(4, input)});
+  pass(2, {outage(bank)});
+  pass(1);
+  EXPECT_EQ(stories(), (Lines{"3-5 HTTP 503. The backlog reached 50 messages, and none died.",
+                              "2-3 no address. The backlog reached 5 messages, and 4 died."}));
+}
+
 TEST_F(Incidents, AnOutageDoesNotBeginWithTheEarlierDeathsOfItsCause) {
   pass(1);
   for (uint64_t count = 1; count <= 3; ++count) pass(1, {dead(count, bank)});
