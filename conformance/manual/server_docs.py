@@ -36,6 +36,25 @@ def python(code: str, folder: str, **variables: str) -> None:
                    check=True, timeout=DEADLINE_S)
 
 
+def test_a_lost_administrator_comes_back_with_all_data() -> None:
+    need("openssl")
+    with Broker() as broker:
+        broker.api("queues/%2F/orders", {"durable": True}, "PUT")
+        with channel_of(broker, "guest", "guest") as channel:
+            channel.basic_publish("", "orders", b"order-1", pika.BasicProperties(delivery_mode=2))
+        shell(broker, f"cd {broker.dir}\n" + example("own-administrator") + "rm ops.password")
+        Path(broker.dir, "rescue.json").write_text(example("rescue-file"))
+        broker.stop()
+        flags = broker.flags
+        broker.flags = [*flags, "--load-definitions", f"{broker.dir}/rescue.json"]
+        shell(broker.start(), f"cd {broker.dir}\n" + example("rescue"))
+        broker.stop()
+        broker.flags = flags
+        check(broker.start().request("GET", "/api/whoami", login="rescue:NEW-PASSWORD").status == 401, "rescue stays")
+        with channel_of(broker, "ops") as channel:
+            check(channel.basic_get("orders")[2] == b"order-1", "the message is gone")
+
+
 def test_each_user_may_do_only_its_own_work() -> None:
     need("openssl")
     with Broker() as broker:

@@ -88,7 +88,7 @@ class BrokerImpl final : public Broker {
   Management& management() override { return management_; }
   void import_definitions(std::shared_ptr<Definitions> definitions,
                           Answer<ImportReport> answer) override {
-    definitions->replaces_protected_users = true;
+    definitions->is_at_start = true;
     // The file may have got further links since the copy was made.
     for (auto& link : definitions->links) {
       if (link.value.link && link.value.component != kUpstreamSet)

@@ -4,6 +4,7 @@
 #include "session/connection_impl.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry {
 namespace {
@@ -18,8 +19,7 @@ constexpr size_t kQuotedBytesKept = 24;
 constexpr std::string_view kCut = "...";
 
 /// A text that is too long for the wire, with its longest quoted part (a name, a value) cut, so
-/// that what was wrong with it still arrives. Texts without such a part lose their end when they
-/// are written.
+/// that what was wrong with it still arrives. Texts without such a part lose their end.
 std::string fitting(std::string text) {
   while (text.size() > kReplyTextMax) {
     size_t longest = 0, begin = 0;
@@ -36,6 +36,7 @@ std::string fitting(std::string text) {
       --kept;  // not within a character
     text.replace(begin + kept, longest - kept, kCut);
   }
+  text.resize(utf8_prefix(text, kReplyTextMax).size());
   return text;
 }
 

@@ -13,7 +13,7 @@ from typing import Any
 
 from clients import Client, Messages, publisher, with_client
 from cluster_rig import Cluster
-from harness import PROGRAM, check, free_port, parameter, until
+from harness import CTL, PROGRAM, check, free_port, parameter, until
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
@@ -178,6 +178,25 @@ def changes_that_wait_for_the_followers_are_in_the_audit_record(cluster: Cluster
     still_in_sync = cluster.etcd.read("state")["in_sync"]
     cluster.start(leader, next(node for node in followers if node.name in still_in_sync))
     check(texts(cluster.leader()) == expected, texts(cluster.leader()))
+
+
+def a_follower_that_imports_an_administrator_is_the_way_back_in(cluster: Cluster) -> None:
+    first, second = cluster.form(size=2)
+    messages = Messages().add(first)
+    target, = cluster.others(cluster.leader())
+    cluster.ctl_ok(first, "change_password", "guest", "forgotten")
+    file = cluster.dir / "rescue.json"
+    file.write_text(json.dumps({"users": [{"name": "rescue", "password": "new", "tags": ["administrator"]}]}))
+    target.stop()
+    target.settings["load_definitions"] = file
+    target.start()
+    hand_over = ["--secret-file", str(cluster.secret_file), "cluster", "hand-over", target.name]
+    cluster.wait_for(lambda: cluster.ctl(target, *hand_over).returncode == 0, "the follower takes the lead")
+    cluster.wait_for(lambda: "imported the definitions" in target.log(), "the new leader has imported the file")
+    subprocess.run([CTL, "--uri", f"http://rescue:new@{target.host}:{target.http}", "change_password", "guest",
+                    "guest"], check=True, timeout=DEADLINE_S)
+    cluster.wait_until_in_sync()
+    messages.verify(second)
 
 
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:

@@ -603,6 +603,16 @@ def test_imported_users_take_the_place_of_guest(container, files, variables):
     assert container.ctl("-q list_users name", "ops:secret").split() == ["ops"]
 
 
+def test_an_imported_administrator_is_the_way_back_in(container):
+    data = {OWN: container.volume(OWN)}
+    container.start(mounts=data, TARRYMQ_DEFAULT_PASSWORD="forgotten")
+    container.ctl("declare_queue orders", "guest:forgotten")
+    users = {"rescue.json": '{"users": [{"name": "rescue", "password": "new", "tags": ["administrator"]}]}'}
+    container.start(mounts=data | {"/rescue": container.files(users)}, TARRYMQ_LOAD_DEFINITIONS="/rescue")
+    container.ctl("change_password guest found", "rescue:new")
+    assert container.ctl("-q list_queues name", "guest:found").split() == ["orders"]
+
+
 def test_settings_that_cannot_be_read_stop_the_start(container):
     for name, text, refusal in (("rabbitmq.config", '[{rabbit, [{default_pass, <<"x">>}]}].', "from Erlang terms"),
                                 ("rabbitmq.conf", "not\na\nfile\nof\nany\nsettings", "cannot use /etc/rabbitmq")):

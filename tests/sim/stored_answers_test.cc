@@ -188,7 +188,7 @@ TEST_P(StoredAnswers, ChangesWaitForABusyShard) {
       [&] { api().retries->put_override(guest_, "/", "work", std::nullopt, answer()); },
       [&] { api().retry_rules->put({}, rule_for(".*"), answer()); },
       [&] { api().retry_rules->remove("/", "rule", answer()); },
-      [&] { api().users->remove("guest", answer()); },
+      [&] { api().users->remove("guest", answer(), {.by_token = true}); },
       [&] { api().vhosts->remove("/", answer()); }};
   for (const auto& change : changes) {
     machine_->stall_shard(1);

@@ -81,6 +81,7 @@ void clear_password(Session& session, const UserOptions& o) {
 void set_user_tags(Session& session, const UserOptions& o) {
   Json user = user_as_is(session, o.name);
   user["tags"] = o.tags;
+  user["keep_password"] = true;  // Somebody may have changed it since.
   session.client().send("PUT", path("users", o.name), user);
 }
 

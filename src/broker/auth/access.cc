@@ -23,10 +23,6 @@ bool is_reached(int64_t limit, size_t count) {
   return limit >= 0 && count >= static_cast<size_t>(limit);
 }
 
-bool takes_local_users(const Core& core) {
-  return core.options.oauth == nullptr || core.options.oauth->takes_local_users();
-}
-
 bool has_local_user(const Core& core, const std::string& user) {
   const std::shared_lock lock(core.registry.mutex);
   return core.registry.users->contains(user);
@@ -142,6 +138,10 @@ void replace_unchosen_password(Core& core) {
         replace_hash(core, user, options.default_password))
       log_for("broker")->info("user '{}' now has the password that default_password gives", name);
   }
+}
+
+bool takes_local_users(const Core& core) {
+  return core.options.oauth == nullptr || core.options.oauth->takes_local_users();
 }
 
 bool has_provider(const BrokerOptions& options) {

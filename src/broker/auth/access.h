@@ -23,6 +23,8 @@ bool is_unchosen_login(const BrokerOptions& options, const std::string& user,
 /// Gives the default user the password of the settings, if that user is meant for other machines
 /// and still has an unchosen one. Call it at the start.
 void replace_unchosen_password(Core& core);
+/// Whether local users can log in.
+bool takes_local_users(const Core& core);
 /// Whether tokens can log in.
 bool has_provider(const BrokerOptions& options);
 

@@ -87,7 +87,7 @@ struct Definitions {
   std::vector<Defined<ScheduleRequest>> schedules;
   /// The first lines of the report. They name what could not be read.
   std::vector<std::string> notes;
-  bool replaces_protected_users = false;  // Only the import at the start may do that.
+  bool is_at_start = false;  // See store_user().
   /// If it is set, the import waits for the messages that its policies remove, and counts them.
   std::function<void(uint64_t)> tell_removed;
 };

@@ -42,6 +42,19 @@ void read_start_time(FieldTable& arguments) {
     arguments.set("x-stream-offset", {'T', static_cast<int64_t>(point->value / 1000)});
 }
 
+/// A file may take the tag from the last administrator before it gives it to another user. Entries
+/// with one name keep their order.
+void put_administrators_first(std::vector<Defined<UserDefinition>>& users) {
+  std::set<std::string> names;
+  for (const auto& one : users) {
+    const auto& [info, password] = one.value;
+    if (info.has_tag("administrator") && (password || !info.password_hash.empty()))
+      names.insert(info.name);
+  }
+  std::ranges::stable_partition(
+      users, [&](const auto& one) { return names.contains(one.value.info.name); });
+}
+
 /// An import pauses while this many of its steps wait for the disk, so that their answers do not
 /// all arrive in one turn.
 constexpr size_t kOpenStepsMax = 256;
@@ -165,9 +178,10 @@ class Import : public std::enable_shared_from_this<Import> {
                               step<bool>(vhost.label));
     });
     add_wait();
+    put_administrators_first(all_->users);
     add_stage(all_->users, kCost, [this](const auto& user) {
       if (is_protected_as_is(user.value)) return;
-      store_user(core_, user.value.info, user.value.password, all_->replaces_protected_users,
+      store_user(core_, user.value.info, user.value.password, {}, all_->is_at_start,
                  step<bool>(user.label));
     });
     add_stage(all_->user_limits, kCost, [this](const auto& key, const auto& limit) {

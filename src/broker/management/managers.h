@@ -17,6 +17,7 @@ namespace tarry {
 
 class LinkManager;
 class ScheduleManager;
+struct UserTerms;
 
 /// Fills `out`, which must then stay where it is.
 void make_managers(Core& core, const std::shared_ptr<LinkManager>& links,
@@ -57,9 +58,10 @@ void read_body_files(const std::shared_ptr<Page>& page, size_t next, const Answe
   });
 }
 
-/// Does what UserOperations::put does. Only the import at the start may replace a protected user.
+/// Does what UserOperations::put does. The import at the start is the way back into a broker, so it
+/// may replace a protected user and the last administrator.
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,
-                bool even_if_protected, const Answer<bool>& answer);
+                UserTerms terms, bool at_start, const Answer<bool>& answer);
 /// Returns the queue whose `settings` a request is about, if `login` is null or has the right. The
 /// caller holds the registry's lock.
 Result<std::shared_ptr<QueueEntry>, PeerError> managed_queue(const Core& core, const Login* login,
@@ -101,10 +103,12 @@ class RegistryChange {
   void commit(Result<T, PeerError> result = {}) {
     core_.commit(lock_, std::move(batch_), [answer = answer_, result] { answer(result); });
   }
-  void refuse(PeerError error) {
+  /// Answers without a change.
+  void leave(Result<T, PeerError> result) {
     lock_.unlock();
-    answer_(std::move(error));
+    answer_(std::move(result));
   }
+  void refuse(PeerError error) { leave(std::move(error)); }
   void refuse_as_deleted(std::string_view key, std::string text) {
     lock_.unlock();
     answer_already_deleted(core_, key, answer_, PeerError::not_found(std::move(text)));

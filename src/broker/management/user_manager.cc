@@ -20,6 +20,51 @@ PeerError protected_user(const std::string& name) {
                      "' has the tag protected, so only load_definitions can change it");
 }
 
+bool can_administer(const UserInfo& user) {
+  return user.has_tag("administrator") && !user.password_hash.empty();
+}
+
+/// Decides whether these users may cease to be administrators. A change holds the registry's lock
+/// from here until it is made, so two at once cannot each count on the other's user.
+Result<void, PeerError> check_administrator_stays(const Core& core,
+                                                  const std::set<std::string>& leaving) {
+  const auto& users = *core.registry.users;
+  const auto lost = std::ranges::find_if(leaving, [&](const std::string& name) {
+    const UserInfo* user = find_in(users, name);
+    return user != nullptr && can_administer(*user);
+  });
+  const auto stays = [&](const auto& named) {
+    return can_administer(named.second) && !leaving.contains(named.first);
+  };
+  if (lost == leaving.end() || !takes_local_users(core) || std::ranges::any_of(users, stays))
+    return {};
+  return PeerError::soft(409, "without user '" + *lost +
+                                  "', no local administrator could log in; first give another "
+                                  "user a password and the tag administrator");
+}
+
+/// `next` is null for a deletion.
+Result<void, PeerError> check_user_change(const Core& core, const UserInfo& user,
+                                          const UserInfo* next, UserTerms terms) {
+  if (user.has_tag(kProtectedTag)) return protected_user(user.name);
+  if (terms.by_token || (next != nullptr && can_administer(*next))) return {};
+  return check_administrator_stays(core, {user.name});
+}
+
+Result<void, PeerError> set_password(UserInfo& info, const std::optional<std::string>& password) {
+  if (!password) {
+    if (password_hash_valid(info.password_hash, info.hashing_algorithm)) return {};
+    return bad_request("password_hash is not a valid salted hash for " + info.hashing_algorithm +
+                       "; the supported algorithms are " + kKnownAlgorithms);
+  }
+  if (is_slow_algorithm(info.hashing_algorithm) || is_weak_algorithm(info.hashing_algorithm))
+    info.hashing_algorithm = UserInfo{}.hashing_algorithm;
+  info.password_hash = hash_password(*password, info.hashing_algorithm);
+  if (!info.password_hash.empty()) return {};
+  return bad_request("hashing_algorithm '" + info.hashing_algorithm +
+                     "' is not supported; the supported algorithms are " + kKnownAlgorithms);
+}
+
 class UserManager final : public UserOperations {
  public:
   UserManager(Core& core, LinkManager& links) : core_(core), links_(links) {}
@@ -54,12 +99,18 @@ class UserManager final : public UserOperations {
     return found != nullptr ? std::optional(*found) : std::nullopt;
   }
 
-  void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override {
-    store_user(core_, std::move(info), password, false, answer);
-    links_.rights_changed();
+  void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer,
+           UserTerms terms) override {
+    store_user(core_, std::move(info), password, terms, false, answer);
+    if (!terms.dry_run) links_.rights_changed();
   }
 
-  void remove(std::string name, Answer<void> answer) override {
+  Result<void, PeerError> may_lose(const std::set<std::string>& names) override {
+    const std::shared_lock lock(core_.registry.mutex);
+    return check_administrator_stays(core_, names);
+  }
+
+  void remove(std::string name, Answer<void> answer, UserTerms terms) override {
     std::unique_lock lock(core_.registry.mutex);
     const auto user = core_.registry.users.changed().find(name);
     if (user == core_.registry.users->end()) {
@@ -67,9 +118,10 @@ class UserManager final : public UserOperations {
       return answer_already_deleted(core_, definition::user_key(name), answer,
                                     PeerError::not_found("no user '" + name + "'"));
     }
-    if (user->second.has_tag(kProtectedTag)) {
+    if (const auto allowed = check_user_change(core_, user->second, nullptr, terms);
+        !allowed || terms.dry_run) {
       lock.unlock();
-      return answer(protected_user(name));
+      return answer(allowed);
     }
     user->second.password_hash.clear();
     core_.open_logins.note(core_, user->second);
@@ -124,30 +176,27 @@ class UserManager final : public UserOperations {
 }  // namespace
 
 void store_user(Core& core, UserInfo info, const std::optional<std::string>& password,
-                bool even_if_protected, const Answer<bool>& answer) {
+                UserTerms terms, bool at_start, const Answer<bool>& answer) {
   if (info.name.empty()) return answer(bad_request("the user name must not be empty"));
-  if (password) {
-    if (is_slow_algorithm(info.hashing_algorithm) || is_weak_algorithm(info.hashing_algorithm))
-      info.hashing_algorithm = UserInfo{}.hashing_algorithm;
-    info.password_hash = hash_password(*password, info.hashing_algorithm);
-    if (info.password_hash.empty()) {
-      return answer(bad_request("hashing_algorithm '" + info.hashing_algorithm +
-                                "' is not supported; the supported algorithms are " +
-                                kKnownAlgorithms));
-    }
-  } else if (!password_hash_valid(info.password_hash, info.hashing_algorithm)) {
-    return answer(bad_request("password_hash is not a valid salted hash for " +
-                              info.hashing_algorithm + "; the supported algorithms are " +
-                              kKnownAlgorithms));
+  if (!terms.keeps_password) {
+    if (const auto set = set_password(info, password); !set) return answer(set.error());
   }
   RegistryChange change(core, answer);
-  if (auto known = core.registry.users->find(info.name); known != core.registry.users->end()) {
-    if (known->second.has_tag(kProtectedTag) && !even_if_protected)
-      return change.refuse(protected_user(info.name));
-    info.limits = known->second.limits;
+  const UserInfo* known = find_in(*core.registry.users, info.name);
+  if (known != nullptr) {
+    info.limits = known->limits;
+    if (terms.keeps_password) {
+      info.password_hash = known->password_hash;
+      info.hashing_algorithm = known->hashing_algorithm;
+    }
+    if (const auto allowed = check_user_change(core, *known, &info, terms); !allowed && !at_start)
+      return change.refuse(allowed.error());
+  } else if (terms.keeps_password) {
+    return change.refuse(PeerError::not_found("no user '" + info.name + "'"));
   } else if (info.name.size() > kNameBytesMax) {
     return change.refuse(name_too_long("user name", info.name));
   }
+  if (terms.dry_run) return change.leave(success(known == nullptr));
   change.put(definition::user_key(info.name), definition::value_of(info));
   core.slow_hashes.note_user(info.hashing_algorithm, info.password_hash);
   core.open_logins.note(core, info);

@@ -164,6 +164,10 @@ class VhostManager final : public VhostOperations {
     return list_vhosts(core_, scope, false);
   }
 
+  uint64_t messages_in_trash(const std::string& vhost) override {
+    return core_.trashes->messages_in(vhost);
+  }
+
   void put(VhostInfo info, Answer<bool> answer) override {
     const std::string name = info.name;
     if (name.empty() || name.size() > 255)

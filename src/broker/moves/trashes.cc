@@ -89,6 +89,16 @@ std::vector<Trashes::Handle> Trashes::stored_in(const std::string& vhost) const 
   return found;
 }
 
+uint64_t Trashes::messages_in(const std::string& vhost) const {
+  const std::lock_guard lock(mutex_);
+  uint64_t count = 0;
+  for (auto it = entries_.lower_bound({vhost, ""}); it != entries_.end(); ++it) {
+    if (it->first.first != vhost) break;
+    count += it->second.messages();
+  }
+  return count;
+}
+
 std::optional<definition::StoredTrash> Trashes::deleted_queue(const std::string& vhost,
                                                               const std::string& name) const {
   const std::lock_guard lock(mutex_);

@@ -39,6 +39,7 @@ class Trashes final : public TrashKeeper {
   std::vector<Handle> find(const std::string& vhost, const std::string& name) const;
   /// Returns the parts of stored trashes that have messages.
   std::vector<Handle> stored_in(const std::string& vhost) const;
+  uint64_t messages_in(const std::string& vhost) const;
   /// Returns what was deleted under this name last, if its trash is stored.
   std::optional<definition::StoredTrash> deleted_queue(const std::string& vhost,
                                                        const std::string& name) const;

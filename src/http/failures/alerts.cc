@@ -8,6 +8,7 @@
 #include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/broker/management/permissions.h"
 #include "tarrymq/broker/management/queues.h"
+#include "tarrymq/runtime/duration.h"
 
 namespace tarry::http {
 namespace {
@@ -90,6 +91,16 @@ void read_changes(BodyReader& reader, uint64_t time_ms, AlertSettings& settings)
   settings = {settings.max_wait_ms, true, time_ms + read_duration_ms(reader, "mute_for", kRule)};
 }
 
+/// Returns the end of a sentence about the queue or the exchange.
+std::string alerts_in_words(const AlertSettings& settings, uint64_t time_ms) {
+  std::string text = settings.max_wait_ms
+                         ? "allowed a wait of " + duration_text(*settings.max_wait_ms)
+                         : "judged by what is usual";
+  if (!settings.muted) return text + ", and not muted.";
+  if (!settings.muted_until_ms) return text + ", and muted until somebody ends that.";
+  return text + ", and muted for " + rough_duration_text(*settings.muted_until_ms - time_ms) + ".";
+}
+
 void change_alerts(Context& context, std::shared_ptr<Request> request, Responder responder,
                    bool is_queue) {
   BodyReader reader(*request);
@@ -97,11 +108,18 @@ void change_alerts(Context& context, std::shared_ptr<Request> request, Responder
   const auto target = target_of(context, *request, is_queue);
   if (!target) return responder.send(target.error());
   AlertSettings settings;
+  const uint64_t time_ms = present_ms(context.monitor);
   if (request->method == Method::put) {
     settings = present_settings(context, *target);
-    read_changes(reader, present_ms(context.monitor), settings);
+    read_changes(reader, time_ms, settings);
     if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   }
+  const bool is_dry_run = request->audit.is_dry_run;
+  request->report.summary = std::string(is_queue ? "The queue '" : "The exchange '") +
+                            target->name + "' in vhost '" + target->vhost +
+                            (is_dry_run ? "' will be " : "' is now ") +
+                            alerts_in_words(settings, time_ms);
+  if (is_dry_run) return responder.send(Response::no_content());
   ParameterOperations& parameters = *context.broker.parameters;
   if (settings != AlertSettings{}) {
     parameters.put({target->component, target->vhost, target->name, settings.json_text()},
@@ -144,7 +162,9 @@ void add_alert_routes(Router& router, Context& context) {
         is_queue ? "queue" : "exchange", "change", "the alerts", path, "", "- usual", word_alerts};
     show(kGet, path, bound(get_alerts, is_queue), "Shows what is usual, and when it needs action");
     Row put = change(kPut, path, bound(change_alerts, is_queue), "Changes when it needs action");
-    put.audit(audit);
+    const Words words{is_queue ? "the alerts of the queue {queue}"
+                               : "the alerts of the exchange {exchange}"};
+    put.audit(audit).says(words).dry_run(DryRun::checked);
     if (is_queue) {
       put.strict_body({{"max_wait mute_for", Field::duration}, {"muted", Field::flag}});
     } else {
@@ -152,7 +172,9 @@ void add_alert_routes(Router& router, Context& context) {
     }
     change(kDelete, path, bound(change_alerts, is_queue),
            "Lets it be judged by what is usual again")
-        .audit(audit);
+        .audit(audit)
+        .says(words)
+        .dry_run(DryRun::checked);
   }
 }
 

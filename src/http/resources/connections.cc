@@ -5,6 +5,8 @@
 #include "http/json/consumer_json.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
 namespace {
@@ -211,38 +213,94 @@ void get_channel(Context& context, std::shared_ptr<Request> request, Responder r
       });
 }
 
-std::string close_reason(const Request& request) {
-  if (const std::string* reason = request.query_value("reason"))
-    return *reason;  // where a header is hard to set
-  return request.close_reason.empty() ? "Closed via management plugin" : request.close_reason;
+/// The reply text is a short string, and begins with "CONNECTION_FORCED - ".
+constexpr size_t kReasonBytesMax = 255 - 20;
+
+/// Many HTTP clients write a header in Latin-1, but clients of AMQP expect UTF-8.
+std::string as_utf8(const std::string& text) {
+  if (is_utf8(text)) return text;
+  std::string out;
+  for (const char byte : text) {
+    boost::locale::utf::utf_traits<char>::encode(static_cast<unsigned char>(byte),
+                                                 std::back_inserter(out));
+  }
+  return out;
 }
 
-Response delete_connection(Context& context, const Request& request) {
+std::string close_reason(Request& request) {
+  const std::string* in_query = request.query_value("reason");  // where a header is hard to set
+  if (in_query == nullptr && request.close_reason.empty()) return "Closed via management plugin";
+  std::string reason = as_utf8(in_query != nullptr ? *in_query : request.close_reason);
+  if (reason.size() <= kReasonBytesMax) return reason;
+  reason.resize(utf8_prefix(reason, kReasonBytesMax).size());
+  request.report.warnings.push_back("The reason is too long for AMQP, so the client gets only '" +
+                                    reason + "'.");
+  return reason;
+}
+
+void report_closing(Context& context, const ConnectionFigures& connection, Report& report) {
+  const ConnectionInfo& info = connection.info;
+  uint64_t unacked = 0;
+  for (const auto& channel : connection.channels()) unacked += channel->unacked.load();
+  report.notes.push_back("It belongs to user '" + info.user + "' in vhost '" + info.vhost +
+                         "'. The client gets reply code 320, and most clients reconnect.");
+  if (unacked > 0) {
+    report.notes.push_back(counted(unacked, "unacknowledged message", "unacknowledged messages") +
+                           " will be requeued.");
+  }
+  std::vector<std::string> exclusive;
+  context.broker.queues->each({info.vhost}, [&](const QueueSummary& queue) {
+    if (queue.exclusive && !queue.internal && queue.numbers[Figure::messages] > 0)
+      exclusive.emplace_back(queue.name);
+  });
+  for (const std::string& name : exclusive) {
+    const auto queue = context.broker.queues->find(info.vhost, name);
+    if (queue && queue->exclusive_owner == info.id)
+      report.messages += queue->numbers[Figure::messages];
+  }
+  report.messages_lost = report.messages;
+  if (report.messages == 0) return;
+  report.warnings.push_back(counted(report.messages, "message", "messages") +
+                            " in its exclusive queues will be lost for good.");
+}
+
+Response delete_connection(Context& context, Request& request) {
   const auto found = find_connection(context, request);
   if (!found) return found.error();
   const Connection& connection = *found;
   if (!request.caller.administrator() && !is_own(request.caller, connection->info)) {
     return Response::forbidden("only an administrator can close another user's connection");
   }
-  const bool closed =
-      context.broker.connections->close(connection->info.name, close_reason(request));
-  return closed ? Response::no_content() : Response::not_found();
+  const std::string reason = close_reason(request);
+  if (request.audit.is_dry_run) {
+    report_closing(context, *connection, request.report);
+  } else if (!context.broker.connections->close(connection->info.name, reason)) {
+    return Response::not_found();
+  }
+  return Response::no_content();
 }
 
-Response delete_connections_of_user(Context& context, const Request& request) {
+Response delete_connections_of_user(Context& context, Request& request) {
   if (!request.caller.administrator() && request.capture(0) != request.caller.user) {
     return Response::forbidden("only an administrator can close another user's connections");
   }
   const std::string reason = close_reason(request);
   const Scope scope{"", request.capture(0), request.caller.token, request.caller.administrator()};
-  for (const Connection& connection : context.broker.connections->list(scope))
+  const auto all = context.broker.connections->list(scope);
+  if (request.audit.is_dry_run) {
+    request.report.notes.push_back("The user has " +
+                                   counted(all.size(), "connection.", "connections.") +
+                                   " Exclusive queues end with their connection.");
+    return Response::no_content();
+  }
+  for (const Connection& connection : all)
     (void)context.broker.connections->close(connection->info.name, reason);  // It may have gone.
   return Response::no_content();
 }
 
 /// Sends the response of `close` once the connections have returned their deliveries.
 void closing(Context& context, std::shared_ptr<Request> request, Responder responder,
-             Response (*close)(Context&, const Request&)) {
+             Response (*close)(Context&, Request&)) {
   const auto response = std::make_shared<Response>(close(context, *request));
   context.broker.connections->when_shards_caught_up(
       [responder, response] { responder.send(std::move(*response)); });
@@ -286,13 +344,18 @@ void add_connection_routes(Router& router, Context& context) {
   add(kDelete, of_user, bound(closing, delete_connections_of_user), "Closes a user's connections")
       .on(Work::survey)
       .query({"reason"})
-      .audit({"user", "close", "closed the user's connections"});
+      .audit({"user", "close", "closed the user's connections"})
+      .says({"the connections of user {user}", "close", "Closed"})
+      .dry_run(DryRun::checked);
   add(kGet, one, get_connection, "Shows a connection").query({kStats, "columns"});
   add(kDelete, one, bound(closing, delete_connection),
       "Closes a connection; the client receives the header X-Reason or `reason`")
+      .on(Work::survey)
       .query({"reason"})
       .audit({"connection", "close", "closed the connection", one, "",
-              "user vhost user_provided_name", amend_closed_connection});
+              "user vhost user_provided_name", amend_closed_connection})
+      .says({"the connection {name}", "close", "Closed"})
+      .dry_run(DryRun::checked);
   add.list("/api/connections/{name}/channels", channels_of_connection, "Lists its channels")
       .query({kStats});
   add.list("/api/channels", in_vhost(all_channels, SeesAll::everyone), "Lists channels")

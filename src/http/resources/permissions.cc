@@ -1,6 +1,7 @@
 // Permissions and topic permissions.
 #include "tarrymq/broker/management/permissions.h"
 #include "http/api/common.h"
+#include "http/resources/user_losses.h"
 #include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/users.h"
 
@@ -57,8 +58,15 @@ void put_topic_permission(Context& context, std::shared_ptr<Request> request, Re
 }
 
 void delete_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.permissions->remove(request->capture(1), request->capture(0),
-                                     no_content(responder));
+  const std::string &vhost = request->capture(0), &user = request->capture(1);
+  if (!request->audit.is_dry_run)
+    return context.broker.permissions->remove(user, vhost, no_content(responder));
+  Report& report = request->report;
+  if (is_by_user(*request, user))
+    report.warnings.emplace_back("You will no longer be able to read or declare anything there.");
+  report_connections(context, user, vhost, report);
+  report_owned(context, user, vhost, "stops if it needs these permissions", report);
+  responder.send(get_permission(context, *request));
 }
 
 void delete_topic_permissions(Context& context, std::shared_ptr<Request> request,
@@ -82,8 +90,14 @@ void add_permission_routes(Router& router, Context& context) {
   add(kPut, one, put_permission, "Sets a user's permissions in a vhost, as regular expressions",
       "201 204")
       .body({{"configure write read", Field::text, kRequired}})
-      .audit(audit);
-  add(kDelete, one, delete_permission, "Revokes a user's permissions in a vhost").audit(audit);
+      .audit(audit)
+      .says({"the permissions of user {user}", "set", "Set"});
+  add(kDelete, one, delete_permission, "Revokes a user's permissions in a vhost")
+      .on(Work::survey)
+      .audit(audit)
+      .says({"the permissions of user {user}", "revoke", "Revoked"})
+      .dry_run(DryRun::checked)
+      .undone_by_put();
 
   const char* topic = "/api/topic-permissions/{vhost}/{user}";
   const Audit topic_audit{"permission", "change", "the topic permissions", topic};
@@ -96,10 +110,13 @@ void add_permission_routes(Router& router, Context& context) {
   add(kPut, topic, put_topic_permission, "Sets a user's topic permissions for one exchange",
       "201 204")
       .body({{"exchange write read", Field::text, kRequired}})
-      .audit(topic_audit);
+      .audit(topic_audit)
+      .says({"topic permissions of user {user}", "set", "Set"});
   add(kDelete, topic, delete_topic_permissions, "Removes them for all exchanges, or for one")
       .audit(topic_audit)
-      .also(topic + std::string("/{exchange}"));
+      .says({"all topic permissions of user {user}", "remove", "Removed"})
+      .also(topic + std::string("/{exchange}"))
+      .says({"the topic permissions of user {user} for exchange {exchange}", "remove", "Removed"});
 }
 
 }  // namespace tarry::http

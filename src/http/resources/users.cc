@@ -5,6 +5,7 @@
 #include <set>
 
 #include "http/api/common.h"
+#include "http/resources/user_losses.h"
 #include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/permissions.h"
@@ -93,6 +94,67 @@ void grant(Context& context, const Responder& responder, std::vector<PermissionI
   std::make_shared<Rounds>(responder, count, std::move(change), std::move(success))->go_on();
 }
 
+UserTerms user_terms(const Request& request) {
+  return {.by_token = request.caller.token != nullptr, .dry_run = request.audit.is_dry_run};
+}
+
+/// Only an administrator of the provider gets this far with the last local one.
+void warn_if_last(Context& context, const std::set<std::string>& names, Report& report) {
+  if (context.broker.users->may_lose(names)) return;
+  report.warnings.emplace_back(
+      "No local administrator will be left, so nobody can administer the broker while the OAuth "
+      "provider is down.");
+}
+
+void report_password(Request& request, const UserInfo& old, bool has_password) {
+  Report& report = request.report;
+  if (has_password) {
+    report.notes.emplace_back("The password will be replaced. Open connections stay.");
+  } else if (!old.password_hash.empty()) {
+    report.warnings.emplace_back("The password will be removed, so the user cannot log in by one.");
+  }
+  if (is_by_user(request, old.name))
+    report.warnings.emplace_back("This is your own password, so your present login will end.");
+}
+
+/// `next` says only whether there is a hash, and not which.
+void report_user_change(Context& context, Request& request, const UserInfo& next,
+                        bool keeps_password) {
+  Report& report = request.report;
+  if (next.has_tag("protected")) {
+    report.warnings.emplace_back(
+        "With the tag protected, only load_definitions can change the user or take the tag away.");
+  }
+  const auto old = context.broker.users->find(next.name);
+  if (!old) return;
+  const bool has_password = !(keeps_password ? *old : next).password_hash.empty();
+  if (!keeps_password && next.password_hash != old->password_hash)
+    report_password(request, *old, has_password);
+  if (!has_password || !next.has_tag("administrator")) warn_if_last(context, {next.name}, report);
+  if (next.has_tag("administrator")) return;
+  const bool was_administrator = old->has_tag("administrator"), owns = next.has_tag("policymaker");
+  if (was_administrator && is_by_user(request, next.name))
+    report.warnings.emplace_back("You will no longer be an administrator, and cannot undo this.");
+  if (was_administrator || (old->has_tag("policymaker") && !owns))
+    report_owned(context, next.name, "", owns ? "may stop" : "will stop", report);
+}
+
+void report_user_deletion(Context& context, Request& request, const std::string& name) {
+  Report& report = request.report;
+  if (is_by_user(request, name))
+    report.warnings.emplace_back("This is your own user, so you cannot log in any more.");
+  std::vector<std::string> vhosts;
+  for (const PermissionInfo& permission : context.broker.permissions->list({"", name}))
+    vhosts.push_back("'" + permission.vhost + "'");
+  if (!vhosts.empty()) {
+    report.notes.push_back("User '" + name + "' will lose the permissions in " +
+                           (vhosts.size() == 1 ? "vhost " : "the vhosts ") + first_few(vhosts) +
+                           ".");
+  }
+  report_connections(context, name, "", report);
+  report_owned(context, name, "", "will stop", report);
+}
+
 void put_user(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   UserInfo user;
@@ -104,15 +166,25 @@ void put_user(Context& context, std::shared_ptr<Request> request, Responder resp
   }
   if (password && !user.password_hash.empty())
     reader.fail("either 'password' or 'password_hash' is allowed, not both");
+  UserTerms terms = user_terms(*request);
+  terms.keeps_password = reader.flag("keep_password", false);
+  if (password && terms.keeps_password) reader.fail("'password' contradicts 'keep_password'");
   auto rights = permissions_of(context, reader.body(), user.name, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  if (terms.dry_run) {
+    UserInfo next = user;
+    if (password) next.password_hash = "new";
+    report_user_change(context, *request, next, terms.keeps_password);
+    rights.clear();
+  }
   context.broker.users->put(
       std::move(user), std::move(password),
       [&context, responder, all = std::move(rights)](const Result<bool, PeerError>& made) mutable {
         if (!made) return responder.send(error_response(made.error()));
         grant(context, responder, std::move(all),
               *made ? Response::created() : Response::no_content());
-      });
+      },
+      terms);
 }
 
 void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -122,22 +194,31 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
   if (names == body->end() || !names->is_array() ||
       !std::all_of(names->begin(), names->end(), std::mem_fn(&Json::is_string)))
     return responder.send(Response::bad_request("'users' must be a list of names"));
+  auto all = names->get<std::vector<std::string>>();
+  const UserTerms terms = user_terms(*request);
+  if (const auto spared = context.broker.users->may_lose({all.begin(), all.end()});
+      !spared && !terms.by_token)
+    return responder.send(error_response(spared.error()));
   auto& deleted = request->audit.objects.emplace();
-  for (const Json& name : *names) deleted.emplace_back(name.get<std::string>(), std::nullopt);
-  auto change = [&context, all = names->get<std::vector<std::string>>()](size_t i,
-                                                                         const Answer<void>& done) {
-    // A user who is gone already is no error.
-    context.broker.users->remove(all[i], [done](const Result<void, PeerError>&) { done({}); });
+  for (const std::string& name : all) deleted.emplace_back(name, std::nullopt);
+  auto change = [&context, terms, list = std::move(all)](size_t i, const Answer<void>& done) {
+    // A user who is gone already or protected is no error, as in RabbitMQ.
+    const auto removed = [done](const Result<void, PeerError>& result) {
+      done(!result && result.error().code == 409 ? result : Result<void, PeerError>());
+    };
+    context.broker.users->remove(list[i], removed, terms);
   };
   std::make_shared<Rounds>(responder, names->size(), std::move(change), Response::no_content())
       ->go_on();
 }
 
-/// The field `vhosts` is there only if `columns` or `sort` names it.
+/// The fields `has_password` and `vhosts` are there only if `columns` or `sort` names them.
 Listing user_listing(Context& context, std::vector<UserInfo> users) {
   const auto render = [&context](const UserInfo& user, const Fields& fields) {
     Json out = to_json(user);
-    if (fields.all() || !fields.wants("vhosts")) return out;
+    if (fields.all()) return out;
+    if (fields.wants("has_password")) out["has_password"] = !user.password_hash.empty();
+    if (!fields.wants("vhosts")) return out;
     Json& vhosts = out["vhosts"] = Json::array();
     for (const PermissionInfo& permission : context.broker.permissions->list({"", user.name}))
       vhosts.push_back(permission.vhost);
@@ -165,7 +246,12 @@ Response get_user(Context& context, const Request& request) {
 }
 
 void delete_user(Context& context, std::shared_ptr<Request> request, Responder responder) {
-  context.broker.users->remove(request->capture(0), no_content(responder));
+  const std::string& name = request->capture(0);
+  if (request->audit.is_dry_run) {
+    report_user_deletion(context, *request, name);
+    warn_if_last(context, {name}, request->report);
+  }
+  context.broker.users->remove(name, no_content(responder), user_terms(*request));
 }
 
 void amend_user(AuditEvent& event, const Request&, const Json& body, bool is_shown) {
@@ -194,21 +280,28 @@ void add_user_routes(Router& router, Context& context) {
   const auto no_value = [](AuditEvent& event, const Request&, const Json&, bool) {
     event.new_value = nullptr;
   };
-  add.list("/api/users", all_users, "Lists users; columns may also name the field vhosts");
+  add.list("/api/users", all_users, "Lists users; columns may also name vhosts and has_password");
   add.list("/api/users/without-permissions", users_without_permissions,
            "Lists the users who have no permissions in any vhost");
-  add(kPost, "/api/users/bulk-delete", bulk_delete, "Deletes users")
+  add(kPost, "/api/users/bulk-delete", bulk_delete, "Deletes users", "204 409")
       .on(Work::survey)
       .body({{"users", Field::texts, kRequired}})
       .audit(
           {"user", "delete", "deleted the user", "", "", "", no_value, Audit::Intent::with_body});
   add(kGet, one, get_user, "Shows a user");
-  add(kPut, one, put_user, "Creates or updates a user", "201 204")
+  add(kPut, one, put_user, "Creates or updates a user", "201 204 409")
       .body({"password password_hash hashing_algorithm",
+             {"keep_password", Field::flag},
              {"tags", Field::words, kRequired},
              {"permissions", Field::object}})
-      .audit(audit);
-  add(kDelete, one, delete_user, "Deletes a user and closes the user's connections").audit(audit);
+      .audit(audit)
+      .says({"the user {user}"})
+      .dry_run(DryRun::checked);
+  add(kDelete, one, delete_user, "Deletes a user and closes the user's connections", "204 409")
+      .on(Work::survey)
+      .audit(audit)
+      .says({"the user {user}"})
+      .dry_run(DryRun::checked);
   add(kGet, "/api/auth/hash_password/{password}", salted_hash, "Computes a salted hash");
   add(kPut, "/api/auth/hash_password", salted_hash, "Computes a salted hash of a password", "200")
       .needs(Access::management)

@@ -5,7 +5,12 @@
 #include "http/json/cluster_view.h"
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/json_objects.h"
+#include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/schedules.h"
+#include "tarrymq/monitor/samples.h"
+#include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
 namespace {
@@ -106,7 +111,52 @@ Response get_vhost(Context& context, const Request& request) {
   });
 }
 
+void report_lost_messages(Context& context, const VhostInfo& vhost, Report& report) {
+  const QueueNumbers& totals = vhost.totals;
+  const std::pair<uint64_t, const char*> parts[] = {
+      {totals[Figure::ready], "ready"},
+      {totals[Figure::unacked], "unacknowledged"},
+      {messages_waiting(totals), "waiting for a retry"},
+      {totals[Figure::planned], "planned"},
+      {totals[Figure::dead_lettering], "being dead-lettered"},
+      {totals[Figure::stream_messages], "in streams"},
+      {context.broker.vhosts->messages_in_trash(vhost.name) + totals[Figure::trash_pending],
+       "in the trash"}};
+  std::string list;
+  for (const auto& [count, words] : parts) {
+    if (count > 0) add_listed(list, counted(count, words, words));
+    report.messages += count;
+  }
+  report.messages_lost = report.messages;
+  if (report.messages == 0) return;
+  report.warnings.push_back(counted(report.messages, "message", "messages") +
+                            " will be lost for good: " + list + ".");
+}
+
+Response try_vhost_deletion(Context& context, const std::string& name, Report& report) {
+  const auto found = name.empty() ? std::vector<VhostInfo>() : context.broker.vhosts->list({name});
+  if (found.empty()) return Response::not_found("no vhost '" + name + "'");
+  if (found.front().protected_from_deletion)
+    return error_response(PeerError::soft(412, "vhost '" + name + "' is protected from deletion"));
+  report_lost_messages(context, found.front(), report);
+  const auto links = std::ranges::count_if(context.broker.parameters->list(), [&](const auto& one) {
+    return one.link && one.vhost == name;
+  });
+  const size_t schedules = context.broker.schedules->list({name}, 0).size();
+  std::string content = counted(found.front().queues, "queue", "queues");
+  if (links > 0) add_listed(content, counted(static_cast<uint64_t>(links), "link", "links"));
+  if (schedules > 0) add_listed(content, counted(schedules, "schedule", "schedules"));
+  report.notes.push_back("With it go " + content +
+                         ", and its exchanges, policies, rules and permissions. This cannot be "
+                         "undone.");
+  if (const size_t count = context.broker.connections->list({name}).size(); count > 0)
+    report.warnings.push_back(counted(count, "connection", "connections") + " will be closed.");
+  return Response::no_content();
+}
+
 void delete_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
+  if (request->audit.is_dry_run)
+    return responder.send(try_vhost_deletion(context, request->capture(0), request->report));
   context.broker.vhosts->remove(request->capture(0), [deleted = context.monitor.vhost_deleted,
                                                       request, responder](const auto& result) {
     if (result && deleted) deleted(request->capture(0));
@@ -136,10 +186,19 @@ void add_vhost_routes(Router& router, Context& context) {
       .body({"description default_queue_type",
              {"tags", Field::words},
              {"protected_from_deletion tracing", Field::flag}})
-      .audit(audit);
-  add(kDelete, one, delete_vhost, "Deletes a vhost and all in it", "204 412").audit(audit);
-  add(kPost, protection, bound(set_protection, true), "Protects it from deletion").audit(protects);
-  add(kDelete, protection, bound(set_protection, false), "Ends the protection").audit(protects);
+      .audit(audit)
+      .says({"the vhost {vhost}"});
+  add(kDelete, one, delete_vhost, "Deletes a vhost and all in it", "204 412")
+      .on(Work::survey)
+      .audit(audit)
+      .says({"the vhost {vhost}"})
+      .dry_run(DryRun::checked);
+  add(kPost, protection, bound(set_protection, true), "Protects it from deletion")
+      .audit(protects)
+      .says({"the vhost {vhost} from deletion", "protect", "Protected"});
+  add(kDelete, protection, bound(set_protection, false), "Ends the protection")
+      .audit(protects)
+      .says({"the protection of the vhost {vhost}", "end", "Ended"});
   add(kPost, "/api/vhosts/{vhost}/start/{node}", start_vhost, "Does nothing; vhosts always run")
       .unaudited();
 }

@@ -115,12 +115,14 @@ struct FakeUserOperations : UserOperations, virtual FakeState {
     }
     return std::nullopt;
   }
-  void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer) override {
+  void put(UserInfo info, std::optional<std::string> password, Answer<bool> answer,
+           UserTerms) override {
     put_user_info = std::move(info);
     put_user_password = std::move(password);
     give(answer, true);
   }
-  void remove(std::string, Answer<void> answer) override { give(answer); }
+  void remove(std::string, Answer<void> answer, UserTerms) override { give(answer); }
+  Result<void, PeerError> may_lose(const std::set<std::string>&) override { return {}; }
   void put_limit(std::string name, std::string limit, std::optional<int64_t> value,
                  Answer<void> answer) override {
     put_limits.push_back({name, limit, value});
@@ -180,6 +182,7 @@ struct FakeVhostOperations : VhostOperations, virtual FakeState {
     for (VhostInfo& vhost : out) vhost.totals = {};
     return out;
   }
+  uint64_t messages_in_trash(const std::string&) override { return 0; }
   void put(VhostInfo info, Answer<bool> answer) override {
     put_vhost_info = std::move(info);
     give(answer, true);

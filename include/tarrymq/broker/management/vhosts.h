@@ -10,6 +10,8 @@ class VhostOperations {
   virtual std::vector<VhostInfo> list(const Scope& scope = {}) = 0;
   /// It visits no queue, so it leaves `totals` at zero.
   virtual std::vector<VhostInfo> list_without_totals(const Scope& scope = {}) = 0;
+  /// It includes the trashes of deleted queues, which the totals lack.
+  virtual uint64_t messages_in_trash(const std::string& vhost) = 0;
   /// Name, description, tags, default queue type and protection count; limits have a call of their
   /// own.
   virtual void put(VhostInfo info, Answer<bool> answer) = 0;
