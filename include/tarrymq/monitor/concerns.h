@@ -109,9 +109,11 @@ struct Survey {
   Login login;
   std::string vhost{};
   bool learns = false;  // Only the recorder's survey adds to what is usual.
+  bool sees_all_vhosts = false;  // The queues of those without permissions count as hidden.
 };
-/// It includes the concerns of the exchanges. Both functions run through `later`, and
-/// the concerns' causes are valid until `done` returns.
+/// It includes the concerns of the exchanges. One of a queue that the user may not read is
+/// `hidden`, and has only the names. Both functions run through `later`, and the concerns' causes
+/// are valid until `done` returns.
 void find_queue_concerns(Monitor& monitor, const Survey& survey, const Later& later,
                          TakeConcern take, Answer<void> done);
 

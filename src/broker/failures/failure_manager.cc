@@ -46,6 +46,7 @@ class FailureManager final : public FailureOperations {
     const auto round = std::make_shared<QueueRound<CauseCensus>>();
     ChosenQueues chosen = queues_for(core_, login, vhost, failed);
     sum->list.unreadable = chosen.unsearched.unreadable;
+    sum->list.unreadable_holders = chosen.unreadable_holders;
     if (stored_in.empty()) sum->list.trash = trash_findings(login, vhost);
     round->queues = std::move(chosen.queues);
     round->at_once = 16;
@@ -54,8 +55,10 @@ class FailureManager final : public FailureOperations {
                                                              CauseCensus census) {
       if (has_failed(census.error)) add_problem(sum->list.problems, census.error->text);
       const QueueIdentity& holder = queue->identity;
+      const size_t all = census.counts.size();
       if (const auto found = readers.find(queue->id); found != readers.end())
         keep_readable(census, holder, *found->second);
+      if (census.counts.size() < all) ++sum->list.unreadable;
       if (census.snoozed > 0) sum->list.snoozed[holder.name] += census.snoozed;
       for (const CauseCount& count : census.counts)
         add_to_row(sum->rows[{holder.vhost, failed_in(holder, count), count.id}], holder, count);
@@ -83,6 +86,12 @@ class FailureManager final : public FailureOperations {
   void search_in(ChosenQueues chosen, SearchQuery query, const Answer<MessagePage>& answer) {
     const auto page = std::make_shared<MessagePage>();
     page->unsearched = chosen.unsearched;
+    // Whether a letter of another queue has matched would tell what is in it.
+    for (const SharedQueue& queue : chosen.queues) {
+      const std::string& name = queue->identity.name;
+      if (chosen.readers.contains(queue->id) && query.filter.queue.value_or(name) == name)
+        ++page->unsearched.unreadable;
+    }
     for (const SharedQueue& stream : chosen.streams) add_name(page->unsearched.streams, *stream);
     page->problems = std::move(chosen.problems);
     const auto round = std::make_shared<QueueRound<SearchResult>>();

@@ -7,6 +7,7 @@
 #include "broker/management/dead_letter_queues.h"
 #include "broker/moves/trashes.h"
 #include "broker/registry/registry_reader.h"
+#include "tarrymq/oauth/grant.h"
 #include "tarrymq/queue/stream_page.h"
 
 namespace tarry {
@@ -83,6 +84,16 @@ void add_readers(const Core& core, const Login& login, ChosenQueues& chosen) {
   });
 }
 
+/// Whoever sees the totals of every vhost is told of the queues in those that are closed to it.
+Scope scope_with_closed_vhosts(const Core& core, const Login& login, const std::string& vhost) {
+  const std::shared_lock lock(core.registry.mutex);
+  const UserInfo* user = find_in(*core.registry.users, login.user);
+  const auto has_tag = [&](const char* tag) {
+    return login.token ? login.token->has_tag(tag) : user != nullptr && user->has_tag(tag);
+  };
+  return has_tag("administrator") || has_tag("monitoring") ? Scope{vhost} : scope_of(login, vhost);
+}
+
 /// Chooses among the queues of one vhost.
 struct QueueChooser {
   const Core& core;
@@ -91,10 +102,11 @@ struct QueueChooser {
   const MessageFilter& filter;
   ChosenQueues& chosen;
   std::vector<SharedQueue>& out;
+  const bool is_open = login.unrestricted || vhost.is_open_to(login.user, login.token.get());
   std::set<QueueId> stored{};
 
   bool may_read(const std::string& name) const {
-    const bool by_letter = is_dead_letter_queue(vhost, name);
+    const bool by_letter = is_open && is_dead_letter_queue(vhost, name);
     // The filter's queue may be the one in which they failed, or the one that holds them.
     const bool may = (by_letter && filter.queue.value_or(name) == name) ||
                      check_right(vhost, &login, Right::read, "queue",
@@ -117,13 +129,17 @@ struct QueueChooser {
       chosen.streams.push_back(queue.entry->handle);
     const bool itself = may_have_match(queue, filter);
     if (queue.identity->exclusive) {
-      chosen.unsearched.exclusive += itself ? 1 : 0;
+      chosen.unsearched.exclusive += itself && is_open ? 1 : 0;
       return;
     }
     const bool fills = (*queue.figures)[Figure::trash_pending] > 0 && wants_trash_of(name, filter);
     std::vector<SharedQueue> trashes = trashes_of(core, queue, filter);
     std::erase_if(trashes, [&](const SharedQueue& one) { return stored.contains(one->id); });
-    if ((!itself && !fills && trashes.empty()) || !may_read(name)) return;
+    if (!itself && !fills && trashes.empty()) return;
+    if (!may_read(name)) {
+      chosen.unreadable_holders += queue.figures->may_hold_letters ? 1U : 0U;
+      return;
+    }
     if (itself) out.push_back(queue.entry->handle);
     if (fills) chosen.filling.push_back(queue.entry->handle);
     out.insert(out.end(), trashes.begin(), trashes.end());
@@ -170,8 +186,9 @@ void add_problem(std::vector<std::string>& problems, std::string text) {
 ChosenQueues queues_for(Core& core, const Login& login, const std::string& vhost,
                         const MessageFilter& filter) {
   ChosenQueues chosen;
+  const Scope scope = scope_with_closed_vhosts(core, login, vhost);
   const auto read = [&](RegistryReader& reader, std::vector<SharedQueue>& out) {
-    reader.each_vhost(scope_of(login, vhost), [&](const Vhost& one) {
+    reader.each_vhost(scope, [&](const Vhost& one) {
       QueueChooser chooser{core, login, one, filter, chosen, out};
       chooser.add_stored_trashes();
       reader.each_queue(one, {.name = true, .figures = true},

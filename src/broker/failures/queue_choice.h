@@ -56,6 +56,7 @@ struct ChosenQueues {
   std::vector<SharedQueue> queues, streams;
   std::vector<SharedQueue> filling;  // They have messages on the way to a trash that may match.
   Unsearched unsearched;
+  uint64_t unreadable_holders = 0;  // as in CauseList
   std::vector<std::string> problems;
 };
 

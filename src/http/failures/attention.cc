@@ -40,6 +40,10 @@ class UrgentConcerns {
  public:
   void add(Concern concern) {
     if (concern.shown == Shown::in_timeline) return;
+    if (concern.kind == ConcernKind::hidden && !concern.queue.empty()) {
+      hidden_.emplace(std::move(concern.vhost), std::move(concern.queue));
+      return;
+    }
     ++total_;
     (concern.vhost.empty() ? of_node_ : kept_).push_back(std::move(concern));
     if (kept_.size() >= 10 * kConcernsMax) cut(kConcernsMax);
@@ -51,7 +55,8 @@ class UrgentConcerns {
     std::ranges::sort(kept_, is_more_urgent);
     Json items = Json::array();
     for (const Concern& concern : kept_) items.push_back(concern_json(concern, day));
-    return Json{{"items", std::move(items)}, {"more", total_ - kept_.size()}};
+    return Json{
+        {"items", std::move(items)}, {"more", total_ - kept_.size()}, {"hidden", hidden_.size()}};
   }
 
  private:
@@ -68,6 +73,7 @@ class UrgentConcerns {
   }
 
   std::vector<Concern> of_node_, kept_;
+  std::set<std::pair<std::string, std::string>> hidden_;  // vhosts and queues
   size_t total_ = 0;
 };
 
@@ -83,6 +89,8 @@ void find_hidden_queues(Context& context, const Request& request, const TakeConc
       queues.emplace(one.vhost, one.queue);
   }
   if (queues.empty()) return;
+  for (const auto& [vhost, queue] : queues)
+    take({.kind = ConcernKind::hidden, .vhost = vhost, .queue = queue});
   take({.kind = ConcernKind::hidden,
         .needs_action = true,
         .text = counted(queues.size(), "queue that you may not read needs",
@@ -109,7 +117,8 @@ void with_attention(Context& context, const Request& request, const Responder& r
     if (!found) return responder.send(error_response(found.error()));
     then(urgent->answer(context.broker.node->time_of_day()));
   };
-  find_queue_concerns(context.monitor, {login_of(request), request.scope_vhost},
+  find_queue_concerns(context.monitor,
+                      {login_of(request), request.scope_vhost, false, request.caller.monitoring()},
                       later_of(responder), take, done);
 }
 

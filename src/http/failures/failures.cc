@@ -6,6 +6,7 @@
 #include "http/json/filter_json.h"
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/broker/management/permissions.h"
 
 namespace tarry::http {
 namespace {
@@ -54,19 +55,27 @@ BodyWriter causes_writer(const std::shared_ptr<const CauseList>& list, TimeOfDay
                               {"snoozed_waiting", sum.snoozed},
                               {"dead", sum.dead},
                               {"dropped", sum.dropped},
+                              {"hidden", list->unreadable},
                               {"problems", list->problems}})
                        .substr(1);
     return false;
   };
 }
 
-void keep_failed_in(CauseList& list, const std::string& queue) {
+void keep_failed_in(Context& context, const Request& request, CauseList& list,
+                    const std::string& queue) {
+  // The other queues that the user may not read have nothing of this one.
+  if (const std::string& vhost = request.scope_vhost; !vhost.empty()) {
+    const bool may_read = context.broker.permissions->may_read(login_of(request), vhost, queue);
+    list.unreadable = may_read ? list.unreadable_holders : std::max<uint64_t>(list.unreadable, 1);
+  }
   std::erase_if(list.rows, [&](const CauseRow& row) { return row.queue != queue; });
   std::erase_if(list.snoozed, [&](const auto& entry) { return entry.first != queue; });
 }
 
 /// Adds the letters of other queues that `queue` holds, of which `held` has the counts.
 void add_held(CauseList& list, CauseList held, const std::string& queue) {
+  list.unreadable = std::max(list.unreadable, held.unreadable);
   for (CauseRow& row : held.rows) {
     if (row.queue != queue) list.rows.push_back(std::move(row));
   }
@@ -81,8 +90,10 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
     return responder.send(Response::bad_request(
         "'" + key + "' is not a parameter of this route; valid ones: queue, stored_in, in_queue"));
   }
-  const auto send = [request, responder, day = context.broker.node->time_of_day()](CauseList list) {
-    if (const std::string* queue = request->query_value("queue")) keep_failed_in(list, *queue);
+  const auto send = [&context, request, responder,
+                     day = context.broker.node->time_of_day()](CauseList list) {
+    if (const std::string* queue = request->query_value("queue"))
+      keep_failed_in(context, *request, list, *queue);
     note_unreadable(list.unreadable, list.problems);
     send_in_pieces(responder, {}, causes_writer(std::make_shared<CauseList>(std::move(list)), day));
   };
@@ -95,8 +106,8 @@ void list_causes(Context& context, std::shared_ptr<Request> request, Responder r
   const std::string* in_queue = request->query_value("in_queue");
   if (in_queue == nullptr || (!stored_in.empty() && stored_in == *in_queue))
     return count(stored_in, send);
-  count(stored_in, [=, queue = *in_queue](CauseList list) {
-    keep_failed_in(list, queue);
+  count(stored_in, [=, &context, queue = *in_queue](CauseList list) {
+    keep_failed_in(context, *request, list, queue);
     if (!stored_in.empty() || queue.empty()) return send(std::move(list));
     count(queue, [=, list = std::move(list)](CauseList held) mutable {
       add_held(list, std::move(held), queue);

@@ -137,6 +137,7 @@ struct SearchTask : std::enable_shared_from_this<SearchTask> {
   void send_page(const std::shared_ptr<MessagePage>& page, const Responder& responder) const {
     note_unreadable(page->unsearched.unreadable, page->problems);
     Json about{{"next", page->next ? Json(page->next->text()) : Json()},
+               {"hidden", page->unsearched.unreadable},
                {"problems", page->problems}};
     if (const auto sentences = unsearched_sentences(page->unsearched); !sentences.empty())
       about["unsearched"] = sentences;

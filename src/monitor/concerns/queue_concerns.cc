@@ -75,11 +75,12 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
              .subject = "census",
              .audience = Audience::monitoring});
     }
-    monitor_.broker.queues->each(scope_of(survey_.login, survey_.vhost),
-                                 [this](const QueueSummary& queue) {
-                                   add_lost(queue);
-                                   if (!queue.internal) add_queue(queue);
-                                 });
+    const Scope scope =
+        survey_.sees_all_vhosts ? Scope{survey_.vhost} : scope_of(survey_.login, survey_.vhost);
+    monitor_.broker.queues->each(scope, [this](const QueueSummary& queue) {
+      add_lost(queue);
+      if (!queue.internal) add_queue(queue);
+    });
     // Dead letters outlive the queue in which they failed, so each() does not lead to all of them.
     for (const auto& [name, failures] : failures_) add_deaths(name, failures);
     for (const TrashFinding& finding : causes_.trash) add_of_trash(finding);
@@ -112,7 +113,8 @@ class QueueSurvey : public std::enable_shared_from_this<QueueSurvey> {
 
   void add_if_readable(const QueueSummary& queue, Concern concern) {
     concern.backlog = backlog_of(queue.numbers);
-    if (may_read(queue)) add({queue.vhost, queue.name}, std::move(concern));
+    if (may_read(queue)) return add({queue.vhost, queue.name}, std::move(concern));
+    take_({.kind = ConcernKind::hidden, .vhost = queue.vhost, .queue = std::string(queue.name)});
   }
 
   void name_workers(const Later& later, const std::function<void()>& done) {

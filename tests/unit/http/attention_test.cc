@@ -53,7 +53,8 @@ class Attention : public ManagementWorld {
 TEST_F(Attention, AHealthyBrokerHasNothingToSay) {
   queue("busy", {{Figure::ready, 5000}, {Figure::consumers, 1}});
   queue("idle", {{Figure::consumer_left_ms, kAnHourAgoMs}});
-  EXPECT_EQ(get("/api/attention").json(), nlohmann::json::parse(R"({"items": [], "more": 0})"));
+  EXPECT_EQ(get("/api/attention").json(),
+            nlohmann::json::parse(R"({"items": [], "more": 0, "hidden": 0})"));
 }
 
 TEST_F(Attention, LinksNeedActionWhenDownOrHeldUpForAMinute) {

@@ -33,6 +33,7 @@ struct CauseList {
   std::vector<CauseRow> rows;         // the largest first
   std::vector<std::string> problems;  // They say which queues could not be counted.
   uint64_t unreadable = 0;  // queues that were left out, because the user lacks the permission
+  uint64_t unreadable_holders = 0;  // those of them that may have dead letters of any queue
   /// The snoozed messages whose delay is running, by the name of their queue. Most have no cause.
   std::map<std::string, uint64_t> snoozed{};
   std::vector<TrashFinding> trash{};  // The causes of one queue come without them.
