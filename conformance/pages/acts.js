@@ -161,7 +161,7 @@ check('a user is added, granted a vhost, changed and deleted', async (world) => 
   await dialog.getByLabel('Password').fill('shift');
   await dialog.getByLabel('monitoring').check();
   await in_dialog(page, 'Add').click();
-  await page.getByText('User night was added').waitFor();
+  await page.getByText("Created the user 'night'").waitFor();
   await button(page, 'Permissions of night').click();
   await in_dialog(page, 'Grant permissions').click();
   await in_dialog(page, 'Grant').last().click();
@@ -171,14 +171,14 @@ check('a user is added, granted a vhost, changed and deleted', async (world) => 
   await button(page, 'Change night').click();
   await page.locator('dialog').last().getByLabel('policymaker').check();
   await in_dialog(page, 'Save').click();
-  await page.getByText('User night was saved').waitFor();
+  await page.getByText("Changed the user 'night'").waitFor();
   const { tags } = await api.call('GET', 'users/night');
   equal([...tags].sort(), ['monitoring', 'policymaker'], 'tags');
   const who = await new api.constructor(base, 'night', 'shift').call('GET', 'whoami');
   equal(who.name, 'night', 'the password is kept by a change of tags');
   await button(page, 'Delete night').click();
   await in_dialog(page, 'Delete').last().click();
-  await page.getByText('User night was deleted').waitFor();
+  await page.getByText("Deleted the user 'night'").waitFor();
   none(troubles);
 });
 
@@ -215,7 +215,7 @@ check('a connection is closed with a reason', async (world) => {
   await button(page, 'Close').click();
   await page.locator('dialog').getByLabel('Reason').fill('enough');
   await in_dialog(page, 'Close connection').click();
-  await page.getByText('Connection closed').waitFor();
+  await page.getByText('Closed the connection').waitFor();
   const error = await told;
   expect(/enough/.test(error?.message ?? ''), `the client was told: ${error?.message}`);
   none(troubles);

@@ -37,9 +37,10 @@ check('the cluster page explains a single node', async ({ browser, base }) => {
 check('the cluster page shows each member and asks before a hand-over', async (world) => {
   const { page, troubles } = await cluster_page(world, 'guest', STATUS);
   const asked = [];
+  await page.route('**/api/dry-run/cluster/hand-over', (route) => route.fulfill({ json: { summary: 'This will hand the lead over.', notes: [], warnings: [], token: 't' } }));
   await page.route('**/api/cluster/hand-over', (route) => {
     asked.push(route.request().postDataJSON());
-    return route.fulfill({ json: { message: 'done' } });
+    return route.fulfill({ json: { summary: 'Node mq2 is taking the lead.', warnings: [] } });
   });
   equal(await page.locator('tbody .badge').allTextContents(), ['in sync', 'in sync', 'copying', 'down'], 'states');
   await page.getByText('1.0 GiB of 4.0 GiB').waitFor();

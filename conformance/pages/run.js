@@ -12,11 +12,12 @@ const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'f
   'changes',
   'policies',
   'objects',
+  'administration',
 ]
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 /** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams'];
+const UNSEEDED = ['oauth', 'administration', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams'];
 
 async function main() {
   const words = process.argv.slice(2);

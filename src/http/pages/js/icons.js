@@ -19,6 +19,7 @@ const PATHS = {
   users: 'M8 8a4 4 0 1 0 8 0a4 4 0 1 0-8 0M4 21c1-7 15-7 16 0',
   cluster: 'M4 4h16v6H4zM4 14h16v6H4zM8 7h.1M8 17h.1',
   logs: 'M5 3h14v18H5zM9 8h6M9 12h6M9 16h3',
+  hidden: 'M5 11h14v9H5zM8 11V8a4 4 0 0 1 8 0v3',
   menu: 'M4 6h16M4 12h16M4 18h16',
   search: 'M4 11a7 7 0 1 0 14 0a7 7 0 1 0-14 0M16 16l5 5',
 };

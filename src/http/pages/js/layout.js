@@ -5,7 +5,7 @@ import { clock, failures_in, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
 import { latest, refresh, scope, useLive, vhosts } from './live.js';
-import { account_mark } from './parts.js';
+import { Hidden, account_mark } from './parts.js';
 import { skip_to_content } from './place.js';
 import { link, route } from './route.js';
 import { choice } from './theme_switch.js';
@@ -159,14 +159,20 @@ function ClusterAlarm() {
   return html`<p class="problem bar" role="alert">The cluster cannot confirm messages, so publishers wait. <a href="#/cluster">Details</a></p>`;
 }
 
-/** The pages that list what is in vhosts, by the first part of their address. */
-const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'failures', 'policies'];
+/** What the lists of these pages leave out for a user who lacks a tag, as [first parts of the address, tag, sentence]. */
+const NEEDS_TAG = [
+  [['connections', 'channels', 'consumers'], 'monitoring', 'Only your own connections, channels and consumers are listed.'],
+  [['timeline', 'logs'], 'administrator', 'Entries about what you may not read are left out.'],
+];
+/** The tag monitoring sees the totals of all vhosts, so it has to know why these lists show less. */
+const CONTENTS = ['', 'exchanges', 'queues', 'retries', 'policies'];
 
-/** The tag monitoring sees the totals of all vhosts, so it has to know why a list shows less. */
-function OwnVhostsOnly({ parts }) {
-  const { monitoring, administrator } = may();
-  if (!monitoring || administrator || parts.length > 1 || !CONTENTS.includes(parts[0] ?? '')) return null;
-  return html`<p class="quiet">Queues, exchanges, policies and retry rules are listed only for the vhosts in which you have permissions.</p>`;
+function Unlisted({ parts }) {
+  const [first = ''] = parts;
+  const text = may().monitoring && !may().administrator && CONTENTS.includes(first)
+    ? 'Queues, exchanges, policies and retry rules are listed only for the vhosts in which you have permissions.'
+    : NEEDS_TAG.find(([pages, tag]) => pages.includes(first) && !may()[tag])?.[2];
+  return text && parts.length <= 1 && html`<${Hidden}>${text}<//>`;
 }
 
 export function Layout({ children }) {
@@ -201,7 +207,7 @@ export function Layout({ children }) {
     </header>
     <div class="body">
       <${Menu} here=${parts[0] ?? ''} folded=${narrow && !unfolded} counts=${counts} />
-      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} data=${data} />`}${parts.length > 0 && parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${OwnVhostsOnly} parts=${parts} /></main>
+      <main id="main" tabindex="-1"><${Reach} />${(parts[0] ?? '') !== '' && html`<${Alarm} data=${data} />`}${parts.length > 0 && parts[0] !== 'cluster' && html`<${ClusterAlarm} />`}${children}<${Unlisted} parts=${parts} /></main>
     </div>
     <${Dialogs} />`;
 }

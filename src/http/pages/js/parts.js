@@ -1,5 +1,6 @@
 // Small things that every page is made of.
-import { DASH, bytes, clock, count, duration, from_now, rate, utc, value_text, visible } from './format.js';
+import { DASH, bytes, clock, count, duration, from_now, many, rate, utc, value_text, visible } from './format.js';
+import { Icon } from './icons.js';
 import { html, useEffect, useRef } from './lib.js';
 import { link } from './route.js';
 import { useNow } from './use.js';
@@ -21,6 +22,27 @@ export const Panel = ({ title, tools, children, kind = '' }) => html`
 /** What to do when there is nothing to see. */
 export const Empty = ({ children }) => html`<p class="empty">${children}</p>`;
 
+/**
+ * Stands in for what the user may not read, which must not look as if it were not there.
+ * @param {{children: unknown}} properties
+ */
+export const Hidden = ({ children }) => html`<p class="hidden-note"><${Icon} name="hidden" /><span><b>Hidden.</b> ${children}</span></p>`;
+
+/**
+ * Says what an answer about messages lacks. The last of its problems is about the hidden queues, if there are any.
+ * @param {{of?: {hidden: number, problems: string[]} | null, fate?: string}} properties
+ */
+export const LeftOut = ({ of, fate = 'are left out' }) => of && html`
+  ${of.problems.slice(0, of.hidden > 0 ? -1 : undefined).map((text) => html`<p key=${text} class="caution">This is incomplete: ${visible(text)}</p>`)}
+  ${of.hidden > 0 && html`<${Hidden}>The messages that you may not read in ${many(of.hidden, 'queue')} ${fate}.<//>`}`;
+
+/**
+ * Writes a count from an answer that may have left messages out.
+ * @param {number | undefined} n
+ * @param {{hidden: number} | null} [answer]
+ */
+export const count_in = (n, answer) => (!answer?.hidden ? count(n) : n ? `≥ ${count(n)}` : 'hidden');
+
 /** An error of the API, in its words; old figures may stand beside it. */
 export const Problem = ({ error, stale = false, again }) => error && html`
   <p class="problem" role="alert">
@@ -32,7 +54,7 @@ export const Problem = ({ error, stale = false, again }) => error && html`
 export function Loaded({ live, children, missing }) {
   if (live.data === null && live.error) {
     if (live.error.status === 404 && missing) return html`<${Empty}>${missing}<//>`;
-    if (live.error.status === 403) return html`<${Empty}>You do not have permission to see this (${live.error.message}).<//>`;
+    if (live.error.status === 403) return html`<${Hidden}>You do not have permission to see this (${visible(live.error.message)}).<//>`;
     return html`<${Problem} error=${live.error} again=${live.again} />`;
   }
   if (live.data === null) return html`<p class="quiet loading" aria-busy="true">Loading …</p>`;

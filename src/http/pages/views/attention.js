@@ -3,7 +3,7 @@ import { may, vhost_header } from '../js/api.js';
 import { count, duration, many, utc, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Loaded, QueueLink } from '../js/parts.js';
+import { Hidden, Loaded, QueueLink } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { useNow } from '../js/use.js';
 
@@ -98,7 +98,7 @@ function headline(urgent, cut) {
   return `${who[0].toUpperCase()}${who.slice(1)} ${queues === 1 ? 'needs' : 'need'} action`;
 }
 
-function Findings({ items, more }) {
+function Findings({ items, more, hidden }) {
   const [all, show_all] = useState(false);
   const subjects = by_subject(items);
   const urgent = subjects.filter(([, [first]]) => first.level === 'action');
@@ -106,16 +106,17 @@ function Findings({ items, more }) {
   const shown = all || subjects.length <= fitting + 2 ? subjects.length : fitting;   // The button would take a row itself.
   const notices = subjects.slice(urgent.length, shown);
   const with_vhost = items.some((item) => item.vhost !== null && item.vhost !== '/');
-  const calm = items.length > 0 ? 'Nothing needs action' : 'Nothing is wrong';
+  const calm = (items.length > 0 ? 'Nothing needs action' : 'Nothing is wrong') + (hidden > 0 ? ' in what you may read' : '');
   return html`
     <section class="attention ${urgent.length > 0 ? 'urgent' : 'calm'}" aria-label="What is wrong">
       <header><h2>${urgent.length > 0 ? headline(urgent, more > 0 && items.at(-1).level === 'action') : calm}</h2>
-        ${items.length === 0 && html`<span class="quiet">No failed messages, long waits, lost consumers, pauses or alarms.</span>`}</header>
+        ${items.length + hidden === 0 && html`<span class="quiet">No failed messages, long waits, lost consumers, pauses or alarms.</span>`}</header>
       ${urgent.length > 0 && html`<${Subjects} subjects=${urgent.slice(0, shown)} with_vhost=${with_vhost} />`}
       ${notices.length > 0 && html`<h3>Worth knowing</h3><${Subjects} subjects=${notices} with_vhost=${with_vhost} />`}
       ${shown < subjects.length ? html`<footer><button class="plain" onClick=${() => show_all(true)}>Show ${count(subjects.length - shown)} more</button></footer>`
         : more > 0 && html`<footer class="quiet">${many(more, 'less urgent finding is', 'less urgent findings are')} not listed.</footer>`}
-    </section>`;
+    </section>
+    ${hidden > 0 && html`<${Hidden}>${many(hidden, 'queue that you may not read has', 'queues that you may not read have')} findings.<//>`}`;
 }
 
 export function Attention({ vhost }) {

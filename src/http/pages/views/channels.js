@@ -1,5 +1,5 @@
 // Channels of all connections.
-import { vhost_header } from '../js/api.js';
+import { may, vhost_header } from '../js/api.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
@@ -35,5 +35,5 @@ export function Channels() {
   return html`
     <${Title}>Channels<//>
     <${List} what="channels" path="channels" headers=${vhost_header(vhost)} columns=${CHANNEL_COLUMNS}
-      row_key=${(c) => c.name} sort="name" empty="No channels are open." />`;
+      row_key=${(c) => c.name} sort="name" empty=${may().monitoring ? 'No channels are open.' : 'You have no open channels.'} />`;
 }

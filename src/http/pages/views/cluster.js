@@ -1,6 +1,6 @@
 // The members of the cluster, how far each follower is, and the hand-over of the lead.
-import { may, post } from '../js/api.js';
-import { attempt, confirm } from '../js/dialog.js';
+import { may } from '../js/api.js';
+import { confirm_change, to_post } from '../js/change.js';
 import { DASH, bytes, count, duration } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -23,12 +23,8 @@ function State({ member }) {
     ${' '}<span class="quiet">${bytes(member.copied_bytes)} of ${bytes(member.bytes_to_copy)}</span>`;
 }
 
-function Members({ status, again }) {
-  const hand_over = async (member) => {
-    const sure = await confirm({ title: `Hand the lead over to ${member.name}?`, action: 'Hand over',
-      text: 'All clients will be disconnected and must reconnect. Confirmed messages stay. Transient messages and transient queues will be lost, and unacknowledged messages will be delivered again.' });
-    if (sure && await attempt(() => post('cluster/hand-over', { node: member.name }), `Node ${member.name} is taking the lead.`)) again();
-  };
+function Members({ status }) {
+  const hand_over = ({ name }) => confirm_change(`Hand the lead over to ${name}?`, 'Hand over', to_post('cluster/hand-over', { node: name }));
   const lag = (m, text) => (m.connected && m.role !== 'leader' ? text : DASH);
   const columns = [
     { key: 'name', label: 'Node', cell: (m) => html`<${Name}>${m.name}<//>` },
@@ -59,7 +55,7 @@ function EtcdMembers({ members }) {
   return html`<${Panel} title="Members of etcd"><${Rows} label="members of etcd" columns=${columns} rows=${members} row_key=${(m) => m.id + m.url} /><//>`;
 }
 
-function Status({ status, again }) {
+function Status({ status }) {
   const in_sync = status.members.filter((m) => m.in_sync).length;
   const all_newer = status.members.every((m) => m.format_max > status.format);
   return html`
@@ -74,7 +70,7 @@ function Status({ status, again }) {
       <${Figure} label="Confirming" value=${status.confirming ? 'yes' : 'no'} kind=${status.confirming ? '' : 'bad'} />
       <${Figure} label="etcd reachable" value=${status.coordinator_reachable ? 'yes' : 'no'} kind=${status.coordinator_reachable ? '' : 'bad'} />
     <//>
-    <${Members} status=${status} again=${again} />
+    <${Members} status=${status} />
     ${status.etcd_members?.length > 0 && html`<${EtcdMembers} members=${status.etcd_members} />`}
     <${Panel} title="Details">
       <${Facts} of=${[
@@ -91,7 +87,7 @@ export function Cluster() {
   const live = useLive('cluster');
   return html`
     <${Title} note=${live.data?.cluster}>Cluster<//>
-    <${Loaded} live=${live}>${(status) => (status.clustered ? html`<${Status} status=${status} again=${live.again} />`
+    <${Loaded} live=${live}>${(status) => (status.clustered ? html`<${Status} status=${status} />`
       : html`<${Empty}>This broker runs as a single node, so its data is on one machine only. To replicate it to other machines,
           set <code>etcd_endpoints</code> and <code>cluster_secret_file</code>; <code>docs/clustering.md</code> has the steps.<//>`)}
     <//>`;

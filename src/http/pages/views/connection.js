@@ -1,6 +1,7 @@
 // One connection: what it is, its channels, and closing it.
-import { del, is_me, may, path } from '../js/api.js';
-import { Form, ask, done } from '../js/dialog.js';
+import { is_me, may, path, query } from '../js/api.js';
+import { Change, to_delete } from '../js/change.js';
+import { ask } from '../js/dialog.js';
 import { bytes, count } from '../js/format.js';
 import { Text, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
@@ -12,24 +13,17 @@ import { List } from '../js/table.js';
 import { CHANNEL_COLUMNS } from './channels.js';
 import { ConnectionState, client_of } from './connections.js';
 
-function Close({ name, close }) {
+function Close({ name }) {
   const [values, change] = useForm({ reason: '' });
-  const send = () => del(path`connections/${name}`, values.reason ? { 'X-Reason': values.reason } : undefined);
   return html`
-    <${Form} close=${close} action="Close connection" danger send=${send}>
-      <p>The broker closes the connection with reply code 320 and requeues its unacknowledged messages. Most clients reconnect.</p>
-      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${(reason) => change({ reason })} maxlength="200" />
+    <${Change} live danger action="Close connection" request=${() => to_delete(query(path`connections/${name}`, values))}>
+      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${(reason) => change({ reason })} />
     <//>`;
 }
 
 export function Connection({ of: [name] }) {
   const live = useLive(path`connections/${name}`);
-  const close = async () => {
-    if (await ask('Close this connection?', (end) => html`<${Close} name=${name} close=${end} />`)) {
-      done('Connection closed.');
-      go(['connections']);
-    }
-  };
+  const close = async () => await ask('Close this connection?', html`<${Close} name=${name} />`) && go(['connections']);
   const mine = may().administrator || is_me(live.data?.user, live.data?.auth);
   return html`
     <${Title} note="connection" tools=${live.data && mine && html`<button class="danger" onClick=${close}>Close …</button>`}>

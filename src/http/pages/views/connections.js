@@ -6,7 +6,7 @@ import { Badge, Bytes, Count, Name, Time, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
-import { vhost_header } from '../js/api.js';
+import { may, vhost_header } from '../js/api.js';
 
 /** What the client says it is. */
 export function client_of(c) {
@@ -36,5 +36,5 @@ export function Connections() {
     <${Title}>Connections<//>
     <${List} what="connections" path="connections" headers=${vhost_header(vhost)} columns=${COLUMNS}
       row_key=${(c) => c.name} sort="connected_at" reverse=${true}
-      empty="No clients are connected. The overview shows the AMQP address under Listeners." />`;
+      empty=${`${may().monitoring ? 'No clients are connected.' : 'You have no connections.'} The overview shows the AMQP address under Listeners.`} />`;
 }

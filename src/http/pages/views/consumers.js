@@ -1,5 +1,5 @@
 // Consumers of all queues.
-import { path } from '../js/api.js';
+import { may, path } from '../js/api.js';
 import { value_text } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -31,5 +31,5 @@ export function Consumers() {
   return html`
     <${Title}>Consumers<//>
     <${List} what="consumer tags" path=${vhost ? path`consumers/${vhost}` : 'consumers'} columns=${CONSUMER_COLUMNS} row_key=${consumer_key}
-      sort="queue.name" empty="There are no consumers. Messages stay in their queues until a consumer subscribes (basic.consume)." />`;
+      sort="queue.name" empty=${may().monitoring ? 'There are no consumers. Messages stay in their queues until a consumer subscribes (basic.consume).' : 'You have no consumers.'} />`;
 }

@@ -1,10 +1,10 @@
 // The failures of all queues: their causes, their messages, and the redrives that bring them back. A search ends here too.
 import { path, query } from '../js/api.js';
-import { count, failures_in, many, visible } from '../js/format.js';
+import { count, failures_in, many } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Empty, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
+import { Empty, LeftOut, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { Causes, causes_path } from './causes.js';
@@ -35,8 +35,8 @@ function AllCauses({ vhost }) {
   const live = useLive(causes_path(vhost));
   return html`
     <${Loaded} live=${live}>${({ causes, problems, ...counts }) => (failures_in(counts) + problems.length === 0 ? html`<${Empty}>${NO_FAILURES}<//>` : html`
-      ${problems.map((text) => html`<p key=${text} class="caution">These counts are incomplete: ${visible(text)}</p>`)}
-      <${Lead} ...${counts} />
+      <${LeftOut} of=${live.data} />
+      ${failures_in(counts) > 0 && html`<${Lead} ...${counts} />`}
       <${Causes} rows=${causes} />`)}<//>
     <${Dropped} vhost=${vhost} />`;
 }

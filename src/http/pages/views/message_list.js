@@ -1,8 +1,8 @@
 // The one list of messages, for the failures, a search and the tabs of a queue: causes, filter, counts, actions and pages.
-import { count, many, visible } from '../js/format.js';
+import { count, many } from '../js/format.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Empty, Name, Problem, Time } from '../js/parts.js';
+import { Empty, LeftOut, Name, Problem, Time } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { Causes, causes_path } from './causes.js';
@@ -107,19 +107,19 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
     <section class="message-list" aria-label="Matching messages">
       <${Filter} values=${own} change=${change} hidden=${Object.keys(fixed ?? {})} state=${filter.state} names=${names} />
       <${Problem} error=${error} again=${error?.status !== 400 && again} />
-      ${data?.problems.map((text) => html`<p key=${text} class="caution">This list is incomplete: ${visible(text)}</p>`)}
+      <${LeftOut} of=${data} />
       <div class="list-head ${selection.length ? 'picking' : ''}">
         <p class="counts" role="status">
           ${busy && html`<span class="quiet" aria-busy="true">Searching …</span> <button class="plain" onClick=${() => cancel(target)}>Cancel</button>`}
           ${stopped && html`<span>The search was cancelled.</span> <button class="plain" onClick=${again}>Search again</button>`}
           ${matched && (selection.length ? html`<b>${count(selection.length)} selected</b> <button class="plain" onClick=${() => pick(new Set())}>Clear selection</button>`
-            : html`<${Counts} matched=${matched} /> <span class="quiet">at <${Time} at=${live.at} /> <button class="plain" onClick=${again}>Refresh</button></span>`)}
+            : html`${(any || !data.hidden) && html`<${Counts} matched=${matched} />`} <span class="quiet">at <${Time} at=${live.at} /> <button class="plain" onClick=${again}>Refresh</button></span>`)}
         </p>
         ${any && (selection.length
           ? html`<${ActionsOn} messages=${selection} what="the selection" changed=${after_action} />`
           : html`<${Actions} vhost=${vhost} filter=${filter} matched=${matched} what="all that match" changed=${after_action} />`)}
       </div>
-      ${matched && !any && html`<${Empty}>No message matches${vhost && html` in vhost <${Name}>${vhost}<//>`}.
+      ${matched && !any && html`<${Empty}>No message${data.hidden > 0 && ' that you may read'} matches${vhost && html` in vhost <${Name}>${vhost}<//>`}.
         ${own.text && ' A search heeds upper and lower case, and takes a number as a whole. Acknowledged messages are gone.'}
         ${filter.state === FAILED && html` <a href=${link(['failures'], { ...search, state: 'any' })}>Search all states</a>`}<//>`}
       ${hidden}

@@ -3,7 +3,7 @@ import { count, duration, many, visible } from '../js/format.js';
 import { Title, search_link } from '../js/layout.js';
 import { html, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Ago, Countdown, Empty, ExchangeLink, Facts, Loaded, Name, Panel, QueueLink, Time } from '../js/parts.js';
+import { Ago, Countdown, Empty, ExchangeLink, Facts, LeftOut, Loaded, Name, Panel, QueueLink, Time } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { ActionsOn, messages_path } from './message_actions.js';
 import { REASONS } from './message_filter.js';
@@ -86,7 +86,7 @@ export function MessagePage({ of: [vhost, id] }) {
       tools=${m && html`<${ActionsOn} messages=${[m]} what="this message" changed=${changed} />`}>
       <${Name}>${m ? message_name(m) : 'Message'}<//><//>
     <${RedriveProgress} ids=${redrives} ended=${changed} />
-    <${Loaded} live=${live}>${({ problems }) => (m ? html`<${Found} m=${m} />` : html`
-      <${Empty}>${problems.length ? visible(problems.join('; ')) : 'This message is no longer here. It was acknowledged, deleted, or moved to a queue or the trash.'}
+    <${Loaded} live=${live}>${({ problems }) => (m ? html`<${Found} m=${m} />` : problems.length > 0 ? html`<${LeftOut} of=${live.data} />` : html`
+      <${Empty}>This message is no longer here. It was acknowledged, deleted, or moved to a queue or the trash.
         ${find && html` <a href=${search_link(find)}>Search for <${Name}>${String(find)}<//></a>`}<//>`)}<//>`;
 }

@@ -5,7 +5,7 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Count, Empty, Facts, Figure, Figures, Loaded, Panel, QueueLink, Tally } from '../js/parts.js';
+import { Count, Empty, Facts, Figure, Figures, LeftOut, Loaded, Panel, QueueLink, Tally, count_in } from '../js/parts.js';
 import { Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { Attention } from './attention.js';
@@ -30,7 +30,7 @@ function Backlog({ vhost, failures }) {
       <${Loaded} live=${live}>${(data) => {
         const rows = data.items.map((q) => ({ ...q, ready: ready_in(q, stored(q)) }))
           .filter((q) => !q.internal && q.type !== 'stream' && q.ready > 0).sort((a, b) => b.ready - a.ready).slice(0, 5);
-        return rows.length === 0 ? html`<${Empty}>No queue has ready messages.<//>`
+        return rows.length === 0 ? html`<${Empty}>No queue${may().administrator ? '' : ' of your vhosts'} has ready messages.<//>`
           : html`<${Rows} label=${title} columns=${BACKLOG} rows=${rows} row_key=${(q) => q.vhost + ' ' + q.name} />`;
       }}<//>
     <//>`;
@@ -38,7 +38,7 @@ function Backlog({ vhost, failures }) {
 
 function Totals({ overview: o, failures }) {
   const queues_with = (key) => new Set(failures?.causes.filter((row) => row[key] > 0).map((row) => JSON.stringify([row.vhost, row.queue]))).size;
-  const spread = (word, key) => (queues_with(key) > 0 ? `${word} ${many(queues_with(key), 'queue')}` : undefined);
+  const spread = (word, key) => (queues_with(key) > 0 && !failures.hidden ? `${word} ${many(queues_with(key), 'queue')}` : undefined);
   const planned = o.queue_totals.messages_delayed - o.queue_totals.messages_waiting;
   const in_exchanges = planned - o.queue_totals.messages_planned;
   const per_second = (key) => rate(o.message_stats?.[key + '_details']?.rate) + '/s';
@@ -52,14 +52,15 @@ function Totals({ overview: o, failures }) {
         note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed` : spread('in', 'failed_waiting')} />
       ${planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(planned)} note=${in_exchanges > 0 ? `${count(in_exchanges)} in delayed exchanges` : undefined}
           to=${in_exchanges < planned ? '#/failures?state=planned' : '#/queues?name=amq.delayed-'} />`}
-      <${Figure} label="Dead letters" state="dead" title="Dead letters that are stored" value=${count(failures?.dead)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
-      ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count(failures.dropped)}
+      <${Figure} label="Dead letters" state="dead" title="Dead letters that are stored" value=${count_in(failures?.dead, failures)} note=${spread('from', 'dead')} to="#/failures?state=dead" />
+      ${failures?.dropped > 0 && html`<${Figure} label="In the trash" title="Dropped messages that can still be retried" value=${count_in(failures.dropped, failures)}
           note=${spread('from', 'dropped')} kind="bad" to="#/failures?state=dropped" />`}
       <${Figure} label="Published" value=${per_second('publish')} note=${`${per_second('deliver_get')} delivered`}
         to="#/queues?sort=message_stats.publish_details.rate&desc=1" />
       ${o.message_stats?.drop_unroutable_details?.rate > 0 && html`<${Figure} label="Unroutable" value=${per_second('drop_unroutable')} note="lost"
           kind="warn" title="Lost because no binding matched and the message was not mandatory" />`}
     <//>
+    <${LeftOut} of=${failures} fate="are not counted as dead letters or as trash" />
     <${Tally} of=${['queue', 'consumer', 'connection', 'channel', 'exchange'].map(objects).concat(o.queue_totals.stream_messages > 0 ? [[count(o.queue_totals.stream_messages), 'kept in streams']] : [])} />`;
 }
 

@@ -7,7 +7,7 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { latest, useLive } from '../js/live.js';
-import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time } from '../js/parts.js';
+import { Badge, Count, Countdown, Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Name, Panel, QueueFeatures, QueueLink, Table, Tabs, Tally, Time, count_in } from '../js/parts.js';
 import { go, link, route, search_for } from '../js/route.js';
 import { ROWS_AT_ONCE, Rows } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -68,7 +68,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           note=${failures?.snoozed_waiting > 0 ? `${count(failures.snoozed_waiting)} snoozed`
             : q.next_due_at && !q.messages_planned ? html`next due <${Countdown} at=${q.next_due_at} />` : q.messages_halted ? 'halted' : undefined} />`}
       ${q.messages_planned > 0 && html`<${Figure} label="Planned" state="planned" value=${count(q.messages_planned)} to=${tab_link('planned')} />`}
-      ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" state="dead" value=${count(own)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
+      ${(own > 0 || !stored) && html`<${Figure} label="Dead letters" state="dead" value=${count_in(own, failures)} note=${own ? 'from this queue' : undefined} to=${tab_link('dead')} />`}
       ${stored > 0 && html`<${Figure} label="Dead letters" state="dead" value=${count(stored)} note="stored in this queue" to=${tab_link('dead')} />`}
       ${q.trash_messages > 0 && html`<${Figure} label="In the trash" value=${count(q.trash_messages)} note=${bytes(q.trash_bytes)} kind="bad" to=${tab_link('trash')} />`}
       ${q.discarded_messages > 0 && html`<${Figure} label="Discarded" value=${count(q.discarded_messages)} note="in the trash" to=${tab_link('discarded')} />`}

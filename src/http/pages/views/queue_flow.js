@@ -6,7 +6,7 @@ import { Text, useForm } from '../js/form.js';
 import { count, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { latest } from '../js/live.js';
-import { Badge, Countdown, Facts, Loaded, Panel, Time } from '../js/parts.js';
+import { Badge, Countdown, Facts, Hidden, Loaded, Panel, Time } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { RuleLink, Settings, has_values } from './queue_retry.js';
@@ -45,7 +45,7 @@ function remedy(q, data) {
 }
 
 /** The broker's sentence on why the queue does not deliver, and what helps. */
-export function Held({ q, flow: { data }, failures }) {
+export function Held({ q, flow: { data, error }, failures }) {
   const stuck = useStore(latest.attention)?.items.find((item) => item.kind === 'stuck' && item.queue === q.name && item.vhost === q.vhost);
   const is_urgent = data && !data.paused && (data.breaker.state === 'open' || (!data.rate_reached && data.groups_halted + data.groups_breaker_open + data.workers_failing > 0));
   const cause = is_urgent && failures?.causes.find((row) => row.breaker_since)?.cause;
@@ -53,6 +53,8 @@ export function Held({ q, flow: { data }, failures }) {
     <div role="status">
       ${data?.held && html`<div class="held ${is_urgent ? 'urgent' : ''}">
         <div><p>${data.held}</p>${cause && html`<span class="error-text">${visible(cause)}</span>`}</div><div class="tools">${remedy(q, data)}</div></div>`}
+      ${error?.status === 403 && html`${q.state === 'paused' && html`<div class="held"><p>The queue is paused.</p></div>`}
+        <${Hidden}>You may not read this queue, so you see its figures, but not its messages, its failures or what holds them back.<//>`}
       ${stuck && html`<div class="held urgent"><p>${visible(stuck.text)}</p><a href=${tab_link(q, { tab: 'unacked' })}>Show who holds what</a></div>`}
     </div>`;
 }

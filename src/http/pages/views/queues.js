@@ -6,7 +6,7 @@ import { bytes, count, duration, many, rate, ready_in, visible } from '../js/for
 import { Title } from '../js/layout.js';
 import { html, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Badge, Name, QueueFeatures, QueueLink } from '../js/parts.js';
+import { Badge, LeftOut, Name, QueueFeatures, QueueLink } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -111,6 +111,7 @@ export function Queues() {
       onChange=${(e) => search_for({ companions: e.target.checked ? '1' : '', page: '' }, true)} /><span>show amq.retry-*</span></label>`;
   return html`
     <${Title} tools=${html`<button onClick=${() => declare_queue()}>Declare a queue …</button>`}>Queues<//>
+    <${LeftOut} of=${failures} fate="are not counted as dead letters" />
     <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of}
       sort="trouble" orders=${[{ sort: 'trouble', label: 'Trouble' }]} fixed=${{ columns: WANTED, hide_companions: String(!companions), lengths_age: 600, lengths_incr: 20 }}
       more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools} instead=${html`<${FirstSteps} />`} /></div>`;
