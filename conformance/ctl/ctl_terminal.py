@@ -79,13 +79,15 @@ def actions_on_many_things_count_and_ask(rig: Rig) -> None:
         json.dump({"queues": [{"name": name, "durable": True} for name in "ab"]}, out)
     before = rig.api("GET", "definitions")
     source = rig.broker.url.replace("%2F", "v")
+    warnings = {"delete_vhost v": ("5 messages will be lost for good", "2 connections will be closed"),
+                "delete_user app": ("2 connections of user 'app' will be closed",)}
     for command, plan in {
         "close_all_connections": "close 2 connections in all vhosts",
         "close_all_connections -p v --of-user app": "close 2 connections of user 'app' in vhost 'v'",
         "purge_queue -p v jobs -q": "remove 5 messages from queue 'jobs' in vhost 'v'",
         "delete_queue -p v jobs spare": "delete 2 queues in vhost 'v' with 5 messages and 0 consumers",
-        "delete_vhost v": "delete vhost 'v' with 2 queues and 5 messages, and close 2 connections",
-        "delete_user app": "delete user 'app' and close 2 connections",
+        "delete_vhost v": "delete the vhost 'v'",
+        "delete_user app": "delete the user 'app'",
         "delayed_drop -p v jobs --all -f json": "erase 2 waiting messages of queue 'jobs' in vhost 'v'",
         'delayed_redeliver -p v jobs --filter {"error":"x"}':
             "redeliver the matches among 2 waiting messages of queue 'jobs' in vhost 'v'",
@@ -98,6 +100,8 @@ def actions_on_many_things_count_and_ask(rig: Rig) -> None:
     }.items():
         with Terminal(rig, *command.split()) as terminal:
             terminal.expect(f"This will {plan}.{QUESTION}")
+            for warning in warnings.get(command, ()):
+                check(warning in terminal.screen(), f"{command} does not say: {warning}")
             terminal.type("\n")
             check("nothing was changed" in terminal.finish(REFUSED), command)
     check(all(map(is_open, connections)) and contents(rig, "v") == (3, 2) and rig.api("GET", "definitions") == before

@@ -28,9 +28,9 @@ void add_user(Session& session, const UserOptions& options) {
                   "user '" + options.name +
                       "' already exists; use change_password or set_user_tags to change it"};
   }
-  session.client().send(
-      "PUT", path("users", options.name),
-      {{"password", password_or_stdin(options.password)}, {"tags", options.tags}});
+  const Json user{{"password", password_or_stdin(options.password)}, {"tags", options.tags}};
+  session.client().add_header("If-None-Match: *");  // Somebody may have added it meanwhile.
+  session.client().send("PUT", path("users", options.name), user);
   session.say("user '" + options.name +
               "' added. docs/security.md shows how to grant only what a service needs. To grant "
               "access to a whole vhost, run: tarrymqctl set_permissions " +
@@ -38,15 +38,11 @@ void add_user(Session& session, const UserOptions& options) {
 }
 
 void delete_user(Session& session, const UserOptions& options) {
-  const std::string& name = options.name;
-  session.confirm([&]() -> std::string {
-    const Json connections =
-        session.client().try_get(path("connections/username", name), {{"columns", "name,auth"}});
-    const auto count = static_cast<uint64_t>(std::ranges::count(connections, false, is_by_token));
-    if (count == 0) return "";
-    return "delete user '" + name + "' and close " + counted(count, "connection");
-  });
-  session.client().remove(path("users", name));
+  const std::string at = path("users", options.name);
+  const Json plan = session.dry_run("DELETE", at, "");
+  if (const Json warnings = at_path(plan, "warnings"); !warnings.empty())
+    session.confirm_dry_run(plan, warnings);
+  session.client().remove(at);
 }
 
 void authenticate(Session& session, const UserOptions& options) {

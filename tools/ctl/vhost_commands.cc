@@ -4,20 +4,14 @@
 namespace ctl {
 namespace {
 
-std::string vhost_deletion_plan(Session& session, const std::string& vhost) {
-  const Json totals = session.client().try_get(path("vhosts", vhost));
-  if (totals.is_null()) return "";  // The deletion will fail for the same reason.
-  const Json connections =
-      session.client().try_get(path("vhosts", vhost) + "/connections", {{"columns", "name"}});
-  const uint64_t messages = number_at(totals, "messages");
-  uint64_t dropped = 0;
-  for (const Json& queue :
-       session.client().try_get(path("queues", vhost), {{"columns", "trash_messages"}}))
-    dropped += number_at(queue, "trash_messages");
-  return "delete vhost '" + vhost + "' with " + counted(number_at(totals, "queues"), "queue") +
-         " and " + counted(messages, "message") +
-         (dropped > 0 ? " plus " + std::to_string(dropped) + " in the trash" : "") +
-         ", and close " + counted(connections.size(), "connection");
+void delete_vhost(Session& session, const std::string& vhost) {
+  const Json plan = session.dry_run("DELETE", path("vhosts", vhost), "");
+  if (!plan.is_null()) {
+    session.confirm_dry_run(plan, plan["warnings"]);
+  } else if (has_vhost(session.client(), vhost)) {
+    session.confirm([&] { return "delete the vhost '" + vhost + "' with all its messages"; });
+  }
+  session.client().remove(path("vhosts", vhost));
 }
 
 }  // namespace
@@ -45,10 +39,7 @@ void add_vhost_commands(CLI::App& app, Session& session) {
       ->check(one_of({"classic", "quorum"}));
   add_command_naming_vhost(app, kGroup, "delete_vhost",
                            "Deletes a vhost with ALL its queues and messages",
-                           [&session](const std::string& vhost) {
-                             session.confirm([&] { return vhost_deletion_plan(session, vhost); });
-                             session.client().remove(path("vhosts", vhost));
-                           });
+                           [&session](const std::string& vhost) { delete_vhost(session, vhost); });
   for (const bool on : {true, false}) {
     add_command_naming_vhost(
         app, kGroup, on ? "enable_vhost_deletion_protection" : "disable_vhost_deletion_protection",
