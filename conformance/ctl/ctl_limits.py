@@ -155,6 +155,6 @@ def test_a_broker_without_dry_runs_gets_each_change_once(rig: Rig) -> None:
         rig.run(uri, "set_policy", "p", "^a", TEN, "--dry-run", status=REFUSED)
         rig.run(uri, "set_policy", "p", "^a", TEN)
         rig.run(uri, "clear_policy", "p")
-        rig.run(uri, "import_definitions", "-", stdin=b'{"vhosts":[{"name":"v"}]}')
+        rig.run(uri, "import_definitions", "-", stdin=b'{"policies":[{"name":"p"}]}')
         server.shutdown()
     assert seen == ["PUT /api/policies/%2F/p", "DELETE /api/policies/%2F/p", "POST /api/definitions"]

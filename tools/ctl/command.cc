@@ -108,8 +108,10 @@ void Session::confirm(const std::function<std::string()>& plan) const {
 Json Session::dry_run(const std::string& method, const std::string& at, const std::string& body) {
   const Answer answer = client().try_call(method, "/api/dry-run" + at.substr(strlen("/api")), body);
   if (answer.status == 404 || answer.status == 405) return {};
-  if (answer.status != 200) client().fail(method, at, answer);
-  return answer.json();
+  if (answer.status == 200) return answer.json();
+  // A script goes on, and the request itself reports what is wrong with it.
+  if (asks()) client().fail(method, at, answer);
+  return {};
 }
 
 void Session::confirm_dry_run(const Json& dry_run, const Json& warnings) {

@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <array>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
@@ -163,10 +164,14 @@ void check_import(Session& session, const VhostFilter& vhost, const std::string&
   if (!as_json) session.say(summary);
 }
 
-/// A dry run costs as much as the import, so it is made only if somebody would read it.
+/// A dry run costs as much as the import, so a script gets one only if messages might leave.
 void confirm_import(Session& session, const std::string& at, const std::string& text,
-                    const std::string& plan) {
-  const bool is_read = session.asks() || (!session.quiet && session.format() != Format::json);
+                    const Json& definitions, const std::string& plan) {
+  const bool has_rules = std::ranges::any_of(
+      std::array{"policies", "operator_policies", "retry_rules", "parameters"},
+      [&](const char* section) { return !at_path(definitions, section).empty(); });
+  const bool is_read =
+      session.asks() || (has_rules && !session.quiet && session.format() != Format::json);
   Json trial = is_read && !plan.empty() ? session.dry_run("POST", at, text) : Json();
   if (trial.is_null()) return session.confirm([&] { return plan; });
   trial["summary"] = "This will " + plan + ".";
@@ -180,7 +185,7 @@ void import_definitions(Session& session, const VhostFilter& vhosts, const Defin
   const Json definitions = parse_definitions(o.file, text);
   if (o.dry_run) return check_import(session, vhosts, text, o.strict);
   const std::string at = with_owner(session, path_in(vhosts, "definitions"));
-  confirm_import(session, at, text, import_plan(definitions, vhosts.name));
+  confirm_import(session, at, text, definitions, import_plan(definitions, vhosts.name));
   const Json answer = with_bar(session, "import", "POST", at, text).json();
   say_removed_messages(session);
   const Json skipped = answer.is_object() ? answer.value("skipped", Json::array()) : Json::array();
