@@ -23,6 +23,13 @@ bool drops_head(const QueueSettings& of) {
   return has_length_limit(of) && of.overflow == Overflow::drop_head;
 }
 
+bool limits_more(const QueueSettings& before, const QueueSettings& after) {
+  return is_lower(after.message_ttl_ms, before.message_ttl_ms) ||
+         (drops_head(after) &&
+          (!drops_head(before) || is_lower(after.max_length, before.max_length) ||
+           is_lower(after.max_length_bytes, before.max_length_bytes)));
+}
+
 class RiskList {
  public:
   RiskList(const QueueSettings& before, const QueueSettings& after)
@@ -263,18 +270,16 @@ std::vector<std::string> risks_between(const QueueSettings& before, const QueueS
 void add_risks(const Core& core, const QueueEntry& queue, const Vhost& routes,
                const QueueSettings& before, const QueueSettings& after, MessageRisks& out) {
   const QueueIdentity& identity = queue.identity();
-  LaterRisk later{identity.vhost};
-  for (const std::string& risk : risks_between(before, after)) add_listed(later.changes, risk);
-  if (is_lower(after.message_ttl_ms, before.message_ttl_ms) ||
-      (drops_head(after) && (!drops_head(before) || is_lower(after.max_length, before.max_length) ||
-                             is_lower(after.max_length_bytes, before.max_length_bytes))))
-    later.fate = fate_of(core, queue, routes, after, false);
-  if (!later.changes.empty()) add_later_risk(identity.name, std::move(later), out);
-
   const QueueNumbers now = queue.handle->figures().read();
   Departure departure = identity.type == QueueType::stream
                             ? retention_of(before, after, now, core.clock.wall_now().floor_ms())
                             : departure_of(before, after, now);
+  LaterRisk later{identity.vhost};
+  for (const std::string& risk : risks_between(before, after)) add_listed(later.changes, risk);
+  // A departure says where the messages go.
+  if (departure.count == 0 && limits_more(before, after))
+    later.fate = fate_of(core, queue, routes, after, false);
+  if (!later.changes.empty()) add_later_risk(identity.name, std::move(later), out);
   if (departure.count == 0) return;
   departure.vhost = identity.vhost;
   departure.queue = identity.name;
