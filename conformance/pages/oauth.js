@@ -64,7 +64,7 @@ async function name_account(page, account) {
 
 /** `prompts` has that parameter of each login that any tab has begun. */
 async function login_page({ browser, base, provider }, place = 'queues') {
-  const opened = await open(browser, base, { provider: provider.issuer, expect_status: (r) => [401, 503].includes(r.status()) });
+  const opened = await open(browser, base, { provider: provider.issuer, expect_status: (r) => [401, 503].includes(r.status()) || r.url().endsWith('/dry-run/definitions') });
   const prompts = [];
   opened.context.setDefaultTimeout(60000);
   opened.context.on('request', (r) => { if (r.url().includes('/oauth/authorize')) prompts.push(new URL(r.url()).searchParams.get('prompt')); });
@@ -298,6 +298,7 @@ check('an administrator with a token names an owner, even a namesake, and export
   await visit(page, world.base, '');
   const parameters = JSON.parse(await downloaded(page)).parameters.filter((p) => p.name === 'mover').map((p) => ({ ...p, name: 'copy', tarry_owner: undefined }));
   await page.getByLabel('Definitions file').setInputFiles({ name: 'copy.json', mimeType: 'application/json', buffer: Buffer.from(JSON.stringify({ parameters })) });
+  await page.getByText('has no tarry_owner').waitFor();
   await page.getByLabel('Owner').fill('guest');
   await shoot(page, 'oauth-import');
   await submit(page, 'Import');

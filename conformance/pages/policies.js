@@ -2,7 +2,7 @@
 'use strict';
 const fs = require('fs');
 const amqp = require('amqplib');
-const { log_in, open, visit } = require('./browser.js');
+const { SIZES, log_in, open, visit } = require('./browser.js');
 const { looks_right } = require('./questions.js');
 const { Api, until } = require('./seed.js');
 const { equal, expect, none } = require('./walks.js');
@@ -65,6 +65,13 @@ for (const [noun, tab, kind, size] of [['policy', '', 'policies', 'wide'], ['ope
     for (const text of [/'jobs' gives up 90 of its 100 .*lost for good/, /'jobs.kept' gives up 3 of its 13 .*goes to the trash/,
       /'jobs.routed' gives up 2 of its 12 .*to the queue 'dead'/, 'give up 95 messages in all, and 90 of them cannot come back', 'applies to 3 queues: jobs, jobs.kept, jobs.routed'])
       await dialog.getByText(text).waitFor();
+    if (size === 'narrow') {
+      await page.setViewportSize({ ...SIZES.narrow, height: 500 });   // as with a keyboard on the screen
+      await dialog.getByLabel('Name', { exact: true }).press('Enter');
+      await until('the warning is in view', async () => (await dialog.locator('.caution').first().boundingBox()).y < 400);
+      equal(await call('GET', `${kind}/@`), [], 'the policies while the warning was out of view');
+      await page.setViewportSize(SIZES.narrow);
+    }
     await dialog.locator('.dry-run').scrollIntoViewIfNeeded();
     await looks_right(page, `dry-run-${kind}`);
 
@@ -173,6 +180,10 @@ check('a queue shows only the limits that are in force, with their sources', asy
   for (const text of [/^max-length\s*5\s*the arguments/, /^max-length\s*50\s*operator policy roof.*no effect/, /^expires\s*1h\s*operator policy roof/, /^message-ttl\s*1d2h30m\s*policy life/])
     await rows.filter({ hasText: text }).waitFor();
   expect(!/max-length\s*50/.test(await page.locator('.facts').first().innerText()), 'the details show a limit that is not in force');
+  await call('PUT', 'operator-policies/@/roof', { pattern: '.*', 'apply-to': 'streams', definition: { 'max-length-bytes': 50 * 2 ** 20 } });
+  await call('PUT', 'queues/@/log', { durable: true, arguments: { 'x-queue-type': 'stream', 'x-max-length-bytes': 5 * 2 ** 20 } });
+  await show('queues/@/log');
+  await page.locator('.facts').getByText('5.0 MiB', { exact: true }).waitFor();
 });
 
 check('the forms of policies, rules and pauses keep what was typed or stored', async ({ page, dialog, call, raw, fill, show }) => {

@@ -24,6 +24,7 @@ const RESULTS_SHOWN = 3;
 /** A button that a new question has given another meaning rests this long, so that a double click does not answer it. */
 const READING_MS = 600;
 const SLOW_MS = 15000;
+const LINES_PX = 30;
 
 /**
  * @param {Outcome[]} items
@@ -110,6 +111,15 @@ function DryRuns({ trials, is_old, more }) {
     </div>`;
 }
 
+/** The buttons of a long form stay in view, so they can be pressed while its first warning is still below. Returns whether it was. */
+function reveal_warning() {
+  const dialog = [...document.querySelectorAll('dialog[open]')].at(-1);
+  const warning = dialog.querySelector('.dry-run .caution');
+  const is_below = warning?.getBoundingClientRect().top + LINES_PX > dialog.querySelector('form > .buttons').getBoundingClientRect().top;
+  if (is_below) warning.scrollIntoView({ block: 'center' });
+  return is_below;
+}
+
 /**
  * The form of a change, in a dialog that it closes with the answers.
  * @param {object} props
@@ -146,10 +156,11 @@ export function Change({ action, request, live = false, danger = false, ready = 
   const question = (asked, trials) => show({ key: JSON.stringify(asked), trials, questions: shown.questions + 1 });
   async function send() {
     if (wanted.problem) throw wanted.problem;
+    if (dry_runs.some((dry_run) => dry_run.messages > 0) && reveal_warning()) return false;
     const trials = dry_runs.length > 0 ? shown.trials : await try_out(requests, leaving.signal);
     if (leaving.signal.aborted) return false;
     if (dry_runs.length === 0) {
-      if (answers_of(trials).length === 0) throw trials[0].error;
+      if (!live && answers_of(trials).length === 0) throw trials[0].error;
       if (live || trials.some(({ answer, error }) => error || answer.warnings.length + answer.messages > 0)) return question(requests, trials) ?? false;
     }
     const { answers, refused } = await carry_out(trials, takes_more);

@@ -12,7 +12,7 @@ function Import({ text }) {
   const [v, change] = useForm({ owner: '' });
   return html`
     <${Change} live action="Import" request=${() => to_post(query('definitions', v), text)}>
-      <p>An import deletes nothing, and existing queues and exchanges keep their arguments.
+      <p>An import deletes no object, and existing queues and exchanges keep their arguments.
         ${!may().own && ' Name an owner if the file has links or schedules without one.'}</p>
       ${!may().own && html`<${OwnerField} value=${v.owner} change=${change} required=${false} />`}
     <//>`;

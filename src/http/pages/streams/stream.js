@@ -10,13 +10,13 @@ import { link } from '../js/route.js';
 import { List } from '../js/table.js';
 import { Point, point_of } from './point.js';
 
-/** A policy takes precedence over a stream's arguments. */
-export function retention_of(q) {
+export function Retention({ q }) {
+  const settings = useLive(path`queues/${q.vhost}/${q.name}/settings`).data?.settings;
   const limits = Object.entries({ 'max-age': visible, 'max-length-bytes': bytes, 'max-length': (n) => many(n, 'message') }).flatMap(([key, say]) => {
-    const value = q.effective_policy_definition?.[key] ?? q.arguments?.['x-' + key];
+    const value = settings?.[key]?.value;
     return value === undefined ? [] : [say(value)];
   });
-  return limits.join(', ') || 'no limit';
+  return settings && (limits.join(', ') || 'no limit');
 }
 
 export function StreamFigures({ q }) {

@@ -28,7 +28,7 @@ import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
 import { RateCharts, useRange } from './rates.js';
 import { Redrive, RedriveFrom } from './redrive.js';
 import { NEWEST, StreamMessages } from '../streams/browse.js';
-import { Feed, StreamFigures, StreamReaders, retention_of, trim } from '../streams/stream.js';
+import { Feed, Retention, StreamFigures, StreamReaders, trim } from '../streams/stream.js';
 
 /** Messages keep waiting after retries were turned off. */
 const can_have_waiting = (q) => q.retry_enabled || q.messages_waiting > 0;
@@ -90,7 +90,7 @@ function Now({ q, live, range, vhost, name, failures, stored }) {
           ['Features', html`<${QueueFeatures} queue=${q} all />`],
           ['State', q.state],
           ['Policy', q.policy], ['Operator policy', q.operator_policy],
-          ['Retention', stream && retention_of(q)],
+          ['Retention', stream && html`<${Retention} q=${q} />`],
           ['Retries', !stream && html`<a href=${link(['queues', vhost, name], { tab: 'retry' })}>${q.retry_enabled ? 'on' : 'off'}</a>`],
           ['Retry rule', q.retry_rule && html`<${RuleLink} name=${q.retry_rule} />`],
           ['Delivery limit', q.delivery_limit],
