@@ -34,7 +34,7 @@ def fill(rig: Rig, queue: str, count: int, body: bytes = b"m", **arguments: obje
     until(lambda: ready(rig, queue) == declared.method.message_count + count, "the queue is filled")
 
 
-def dry_run(rig: Rig, pattern: str, definition: dict[str, Any]) -> Any:
+def dry_run(rig: Rig, pattern: str, definition: object) -> Any:
     return rig.api("PUT", "dry-run/policies/%2F/p", {"pattern": pattern, "definition": definition})
 
 
