@@ -139,7 +139,7 @@ def test_f2_an_override_without_effect_is_refused_and_changes_nothing(api: Api) 
     assert "x-max-priority" in api.refused("q/flow", group_by="queue", group_order="keep")
     assert "unknown key 'min'" in api.refused("q/flow", min=1)
     assert "rate: got -1, expected" in api.refused("q/flow", rate=-1)
-    assert "no dry run" in api.refused("q/flow?dry_run=true", rate=1)
+    assert "/api/dry-run/" in api.refused("q/flow?dry_run=true", rate=1)
     api("PUT", "q/flow", [], 400)
     assert api.flow("q")["override"] == {"rate": "5/s"}
 
