@@ -9,6 +9,7 @@ const { start } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
 const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
+  'message_actions',
   'changes',
   'policies',
   'objects',
@@ -17,7 +18,7 @@ const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'f
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 /** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'administration', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams'];
+const UNSEEDED = ['oauth', 'administration', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams', 'message_actions'];
 
 async function main() {
   const words = process.argv.slice(2);

@@ -292,7 +292,6 @@ def redrive_all_kinds(world):
     check(len(world.drain("elsewhere")) == 11, "not all came")
     began = time.monotonic()
     number = world.call("POST", world.queue("dead", "/redrive"), {"rate": 1}, status=202)["id"]
-    world.call("POST", world.queue("dead", "/redrive"), {}, status=409)   # it has more than 20 s to go
     world.call("DELETE", "/redrives/%d" % number, status=204)
     done = ended(world, number)
     check(done["state"] == "cancelled" and done["moved"] < 5 + time.monotonic() - began, done)

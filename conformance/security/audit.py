@@ -153,11 +153,13 @@ def test_actions_on_messages_are_counted(broker: Broker) -> None:
     broker.api("queues/%2F/q/get", {"count": 2, "ackmode": "ack_requeue_false"})
     broker.api("queues/%2F/q/redrive", {"target": "other", "dry_run": True})
     redrive = broker.api("queues/%2F/q/redrive", {"target": "other", "rate": 0.001})["id"]
+    until(lambda: broker.api(f"redrives/{redrive}")["moved"] == 1, "the first message has moved")
     broker.api(f"redrives/{redrive}", None, "DELETE")
     assert [text.partition("; to undo that, run: ")[0] for text in texts(broker, kind="queue", name="q")[1:]] == [
         "imported 2 messages to wait for a retry", "erased 2 messages", "imported 2 messages to wait for a retry",
         "purged 2 messages that waited for a retry or a delay", "got 2 messages without putting them back in place",
-        "started a redrive of 4 messages", "cancelled a redrive"]
+        "started a redrive", "moved 1 of 4 messages from queue 'q' to queue 'other'; redrive 1 was cancelled: "
+        "user 'guest' asked for it", "cancelled a redrive"]
     assert "private" not in json.dumps(entries(broker))
 
 

@@ -5,11 +5,13 @@
 #include <string>
 #include <string_view>
 
+#include "tarrymq/queue/undo.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
 
 struct Erased;
+struct RedriveInfo;
 
 struct QueueEntry;
 
@@ -27,7 +29,7 @@ struct ObjectChange {
   std::optional<uint64_t> messages{};
   FieldTable details{};  // describes what was created or removed
   std::optional<uint64_t> kept{};  // of `messages`, by the trash
-  std::string undo{};              // the command that brings those back
+  std::optional<Undo> undo{};      // brings those back
 };
 ObjectChange creation_of(const QueueEntry& queue);
 FieldTable audit_details(const QueueEntry& queue);
@@ -49,6 +51,8 @@ class AuditPort {
   /// Records the change if it is worth an entry, and says whether the answer should wait for that.
   /// A null login is that of an import. The caller must not hold the registry's lock.
   virtual Stored note(const Login* login, const ObjectChange& change) = 0;
+  /// Records how a redrive has ended. After a restart, the login has no user.
+  virtual void note_end(const Login& login, const RedriveInfo& redrive) = 0;
   /// These two are for a change that can be noted only after a wait. AuditOperations describes
   /// intents. Withdraw one after the note, or when nothing was changed.
   virtual uint64_t intend(const Login& login, const ObjectChange& change) = 0;

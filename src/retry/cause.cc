@@ -116,6 +116,24 @@ size_t word_size(Text text) {
   return size;
 }
 
+/// Returns the length of a terminal's colour code that JSON or a repr() has spelled out, or 0.
+size_t colour_size(Text text) {
+  for (const Text start : {"\\u001b[", "\\u001B[", "\\x1b[", "\\x1B[", "\\033[", "\\e["}) {
+    if (!text.starts_with(start)) continue;
+    const size_t end = text.find_first_not_of("0123456789;", start.size());
+    return end != Text::npos && (text[end] == 'm' || text[end] == 'K') ? end + 1 : 0;
+  }
+  return 0;
+}
+
+/// Returns the length of a character that JSON has spelled out, whose digits are no value, or 1.
+size_t character_size(Text text) {
+  constexpr size_t kEscapeBytes = 6;
+  const bool is_escape = text.starts_with("\\u") && text.size() >= kEscapeBytes &&
+                         text.find_first_not_of("0123456789abcdefABCDEF", 2) >= kEscapeBytes;
+  return is_escape ? kEscapeBytes : 1;
+}
+
 }  // namespace
 
 std::string cause_of_line(std::string_view line) {
@@ -125,7 +143,10 @@ std::string cause_of_line(std::string_view line) {
   for (size_t at = 0; at < line.size();) {
     const Text word = line.substr(at, word_size(line.substr(at)));
     if (word.empty()) {
-      cause += line[at++];
+      const size_t colour = colour_size(line.substr(at));
+      const Text character = line.substr(at, colour > 0 ? 0 : character_size(line.substr(at)));
+      cause += character;
+      at += colour + character.size();
       continue;
     }
     const Text gap = line.substr(gap_begins, at - gap_begins);

@@ -71,7 +71,7 @@ class TrashBook:
             wire.declare(1, queue, arguments)
 
     def stir(self, broker):
-        """Starts the redrives that do not run yet."""
+        """Starts further redrives, as far as the broker allows."""
         for queue in self.QUEUES:
             broker.api("messages/%2F/retry", {"filter": {"queue": queue, "state": "dropped_only"}, "rate": 250})
 

@@ -34,6 +34,7 @@ struct MachineDisk {
 struct MachineLimits {
   bool small_segments = false, little_memory = false;
   bool keeps_discarded = true;
+  size_t redrives_per_queue_max = BrokerOptions().redrives_per_queue_max;
 };
 
 /// A broker without clients, driven by hand.
@@ -79,6 +80,7 @@ class Machine {
     broker_options.shards_share_thread = true;
     broker_options.stop_timeout_ms = 0;
     broker_options.trash.keeps_discarded = limits.keeps_discarded;
+    broker_options.redrives_per_queue_max = limits.redrives_per_queue_max;
     auto broker = Broker::open(broker_options, *store_, clock_, shards);
     EXPECT_TRUE(broker);
     broker_ = std::move(*broker);

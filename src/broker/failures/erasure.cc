@@ -83,9 +83,12 @@ class Erasure : public std::enable_shared_from_this<Erasure> {
     const auto round = std::make_shared<QueueRound<EraseOutcome>>();
     round->queues = std::move(chosen.queues);
     round->ask = [this, readers = std::move(chosen.readers)](const SharedQueue& queue, auto done) {
-      queue->erase({filter_in(*queue, order_.filter, order_.or_held, readers), WaitingAct::erase},
+      queue->erase({.filter = filter_in(*queue, order_.filter, order_.or_held, readers),
+                    .act = WaitingAct::erase,
+                    .limit = order_.limit - outcome_.affected},
                    std::move(done));
     };
+    if (order_.limit != UINT64_MAX) round->at_once = 1;
     round->take = [this](const SharedQueue& queue, const EraseOutcome& result) {
       take(queue->identity.name, result);
     };

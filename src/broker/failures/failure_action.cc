@@ -9,6 +9,7 @@
 #include "broker/moves/redrives.h"
 #include "broker/moves/wipe.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/redrive_words.h"
 #include "tarrymq/runtime/text.h"
 
 namespace tarry {
@@ -57,16 +58,20 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     streams_ = std::move(chosen.streams);
     outcome_.unsearched = chosen.unsearched;
     outcome_.problems = std::move(chosen.problems);
-    const auto round = std::make_shared<QueueRound<SearchResult>>();
+    const auto round = std::make_shared<QueueRound<Found>>();
     round->queues = std::move(chosen.queues);
     round->ask = [this](const SharedQueue& queue, auto done) {
       if (outcome_.at_ms == 0) set_limit_in_time();
-      queue->search({.filter = filter_for(*queue), .counts_last_attempts = true, .act = order_.act},
-                    std::move(done));
+      search(queue, std::move(done));
     };
-    round->take = [this](const SharedQueue& queue, SearchResult found) { plan(queue, found); };
+    round->take = [this](const SharedQueue& queue, Found found) {
+      if (found.sooner) leave_later_ones(found.all.counts, *found.sooner);
+      plan(queue, found.all);
+    };
     round->done = [self = shared_from_this()] {
       if (self->outcome_.at_ms == 0) self->set_limit_in_time();
+      self->outcome_.has_grown = self->outcome_.matched.sum() > self->order_.limit;
+      if (self->outcome_.has_grown) return self->answer_(std::move(self->outcome_));
       if (self->unnamed_.empty()) return self->look_into_streams();
       self->answer_(ambiguous_states(self->order_.filter, self->unnamed_));
     };
@@ -104,9 +109,23 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     bool has_owner = false;
   };
 
+  struct Found {
+    SearchResult all;
+    std::optional<MatchCounts> sooner{};  // These are due before a postponement would end.
+  };
+
+  /// Returns how many more messages the order's limit allows.
+  uint64_t room() const { return order_.limit - outcome_.affected - outcome_.started; }
   bool erases() const { return order_.act == WaitingAct::drop || order_.act == WaitingAct::erase; }
   MessageFilter filter_for(const QueueHandle& queue) const {
     return filter_in(queue, order_.filter, order_.or_held, readers_);
+  }
+  /// A postponement changes nothing for a message that is due later anyway.
+  MessageFilter filter_for_waiting(const QueueHandle& queue) const {
+    MessageFilter filter = filter_for(queue);
+    if (order_.act == WaitingAct::postpone)
+      filter.due_before_ms = std::min(postponed_to_ms_, filter.due_before_ms.value_or(UINT64_MAX));
+    return filter;
   }
   /// Returns the filter for the messages that do not wait. It has only states that were named.
   MessageFilter filter_for_rest(const QueueHandle& queue) const {
@@ -126,11 +145,36 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   /// A message that fails again during the action must not be taken a second time.
   void set_limit_in_time() {
     std::optional<uint64_t>& before_ms = order_.filter.failed_before_ms;
-    before_ms = std::min(core_.clock.wall_now().ceil_ms() + 1, before_ms.value_or(UINT64_MAX));
+    const uint64_t now_ms = order_.as_of_ms.value_or(core_.clock.wall_now().ceil_ms() + 1);
+    before_ms = std::min(now_ms, before_ms.value_or(UINT64_MAX));
+    postponed_to_ms_ = now_ms + order_.delay_ms;
     outcome_.at_ms = *before_ms;
   }
 
   // -- Counting
+
+  void search(const SharedQueue& queue, const std::function<void(Found)>& done) const {
+    const SearchQuery all{
+        .filter = filter_for(*queue), .counts_last_attempts = true, .act = order_.act};
+    std::optional<SearchQuery> sooner;
+    if (order_.act == WaitingAct::postpone) sooner.emplace(all).filter = filter_for_waiting(*queue);
+    queue->search(all, [this, queue, sooner, done](const SearchResult& found) {
+      if (!sooner || found.error) return done({found});
+      core_.shards[0]->post([=] {
+        queue->search(*sooner, [found, done](const SearchResult& part) {
+          done(part.error ? Found{part} : Found{found, part.counts});
+        });
+      });
+    });
+  }
+
+  void leave_later_ones(MatchCounts& all, MatchCounts sooner) {
+    for (const MessageState state : {MessageState::waiting, MessageState::planned}) {
+      const uint64_t count = std::exchange(all.of(state), sooner.of(state));
+      outcome_.leave(Stays::needless, state, count - std::min(count, sooner.of(state)));
+    }
+    all.last_attempt = sooner.last_attempt;
+  }
 
   /// Moves the matches that the action does not take from `found` to the outcome.
   void set_aside(const QueueIdentity& queue, SearchResult& found) {
@@ -262,14 +306,15 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   }
 
   void next_step() {
-    if (order_.dry_run || next_ == steps_.size()) return finish();
+    if (order_.dry_run || next_ == steps_.size() || room() == 0) return finish();
     if (steps_[next_].queue->identity.type == QueueType::trash &&
         order_.act == WaitingAct::redeliver && !std::exchange(steps_[next_].has_owner, true))
       return restore_owner();
     const Step& step = steps_[next_++];
     if (!step.waiting) return erases() ? erase_rest(step) : redrive_rest(step);
-    const WaitingOrder order{order_.act, filter_for(*step.queue), rate_of(step),
-                             order_.reset_budget.value_or(false), order_.delay_ms};
+    WaitingOrder order{order_.act, filter_for_waiting(*step.queue), rate_of(step),
+                       order_.reset_budget.value_or(false), order_.delay_ms};
+    order.limit = room();
     retries_.act_on_waiting(
         login_, step.queue->identity.vhost, step.queue->identity.name, order,
         [self = shared_from_this()](const Result<WaitingOutcome, PeerError>& result) {
@@ -286,18 +331,18 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
       self->outcome_.leave(Stays::moving, MessageState::moving, result.moving);
       self->end_step({.affected = result.erased.sum(), .error = result.error});
     };
-    step.queue->erase({filter_for_rest(*step.queue)}, erased);
+    step.queue->erase({.filter = filter_for_rest(*step.queue), .limit = room()}, erased);
   }
 
   void redrive_rest(const Step& step) {
     const QueueIdentity& identity = step.queue->identity;
-    const RedriveRequest request{
+    RedriveRequest request{
         "", {}, rate_of(step), filter_for_rest(*step.queue), order_.reset_budget.value_or(true)};
-    const auto started = [self = shared_from_this(),
-                          count = step.count](const Result<RedriveStarted, PeerError>& result) {
-      if (!result) return self->end_step({.error = result.error()});
-      self->outcome_.redrives.push_back(result->id);
-      self->end_step({.affected = count});
+    if (order_.limit != UINT64_MAX) request.limit = std::min(step.count, room());
+    request.patience_ms = patience_ms();
+    const auto started = [self =
+                              shared_from_this()](const Result<RedriveStarted, PeerError>& result) {
+      result ? self->take_redrive(*result) : self->end_step({.error = result.error()});
     };
     // To give a queue its own messages back, the right to read them is enough, as for a requeue.
     if (identity.type == QueueType::trash)
@@ -306,16 +351,47 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     retries_.start_redrive(login_, identity.vhost, identity.name, request, started);
   }
 
+  /// A redrive at a rate is meant to take its time.
+  uint32_t patience_ms() {
+    const SteadyTime now = core_.clock.steady_now();
+    if (!patient_until_) patient_until_ = now.plus_ms(order_.rate ? 0 : kRedrivePatienceMs);
+    return static_cast<uint32_t>(std::max<int64_t>(patient_until_->ns - now.ns, 0) / 1'000'000);
+  }
+
+  void take_redrive(const RedriveStarted& redrive) {
+    Step& step = steps_[next_ - 1];
+    outcome_.redrives.push_back(redrive.id);
+    const auto info = redrive.has_ended ? core_.redrives->find(redrive.id) : std::nullopt;
+    if (!info) {
+      const uint64_t count = std::min(step.count, room());
+      outcome_.started += count;
+      count_in_queues(step, count);
+      return end_step({});
+    }
+    // Nothing tells whose the messages were that have moved, if others have stayed.
+    if (info->moved != step.count) step.origins.clear();
+    WaitingOutcome result{.affected = info->moved};
+    if (info->state == "completed") {
+      outcome_.remarks += redrive_remarks(*info);
+    } else {
+      result.error = PeerError::precondition_failed(redrive_end(*info) + redrive_remarks(*info));
+    }
+    end_step(result);
+  }
+
+  void count_in_queues(const Step& step, uint64_t count) {
+    if (count == 0) return;
+    outcome_.queues[step.queue->identity.name] += count;
+    for (const auto& [origin, letters] : step.origins) outcome_.queues[origin] += letters;
+  }
+
   void end_step(const WaitingOutcome& result) {
     const Step& step = steps_[next_ - 1];
     const QueueIdentity& identity = step.queue->identity;
     outcome_.affected += result.affected;
     outcome_.failed +=
         result.error ? step.count - std::min(step.count, result.affected) : result.failed;
-    if (result.affected > 0) {
-      outcome_.queues[identity.name] += result.affected;
-      for (const auto& [origin, count] : step.origins) outcome_.queues[origin] += count;
-    }
+    count_in_queues(step, result.affected);
     if (result.error) add_problem(outcome_.problems, result.error->text);
     if (!result.reason.empty())
       add_problem(outcome_.problems,
@@ -338,6 +414,8 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
   std::vector<SharedQueue> streams_;
   FailureOutcome outcome_;
   std::map<MessageState, uint64_t> unnamed_;
+  uint64_t postponed_to_ms_ = 0;
+  std::optional<SteadyTime> patient_until_;  // for all redrives together
   std::vector<Step> steps_;
   size_t next_ = 0;
   SharedQueue named_;          // the filter's `queue`, if it was searched

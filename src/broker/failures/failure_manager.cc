@@ -120,6 +120,9 @@ class FailureManager final : public FailureOperations {
       filter.any_state = order.act == WaitingAct::erase;
       if (!filter.any_state) filter.states = {MessageState::waiting, MessageState::dead};
     }
+    if (order.as_of_ms)
+      filter.failed_before_ms =
+          std::min(*order.as_of_ms, filter.failed_before_ms.value_or(UINT64_MAX));
     if (order.act == WaitingAct::erase && !order.dry_run)
       return start_erasure(core_, *this, login, vhost, std::move(order), std::move(answer));
     start_action(core_, retries_, login, vhost, std::move(order), std::move(answer));

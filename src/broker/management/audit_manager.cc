@@ -49,7 +49,7 @@ json audit_value(json value) {
 }
 
 json audit_json(AuditEvent event, uint64_t time_ms) {
-  if (const size_t at = event.text.find('#'); at != std::string::npos && event.count) {
+  if (const size_t at = event.text.find('#'); at < event.text.find('\'') && event.count) {
     event.text.replace(
         at, 1, std::to_string(*event.count) + (*event.count == 1 ? " message" : " messages"));
   }
@@ -66,6 +66,7 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
              {"old", audit_value(std::move(event.old_value))},
              {"new", audit_value(std::move(event.new_value))},
              {"text", audit_text(event.text)}};
+  if (event.by.user.empty() && !event.by.over_http) entry["via"] = "broker";
   if (event.by.token) entry["auth"] = "oauth";
   if (event.by.token && event.by.token->subject != event.by.user)
     entry["subject"] = audit_text(event.by.token->subject);
@@ -139,14 +140,13 @@ bool adds_object(const ObjectChange& change) {
 /// A command that was cut off might take more, so a long one is only in the new value.
 void add_undo(const ObjectChange& change, AuditEvent& event) {
   constexpr size_t kCountBytesMax = 32;
-  event.new_value = {{"undo", change.undo}};
-  if (change.kept) event.new_value["kept"] = *change.kept;
+  event.new_value = undo_value(*change.undo, change.kept);
   const bool is_part = change.kept && *change.kept < change.messages.value_or(0);
   event.text += is_part ? "; the trash keeps " + std::to_string(*change.kept) + " of them" : "";
   const std::string way =
       (change.kind == "exchange" ? "; to undo that, declare and bind it again and run: "
                                  : "; to undo that, run: ") +
-      change.undo;
+      change.undo->command();
   if (event.text.size() + way.size() + kCountBytesMax <= kAuditTextBytesMax) event.text += way;
 }
 
@@ -179,7 +179,7 @@ AuditEvent audit_event(const Login& login, const ObjectChange& change) {
                   without_secrets(binding["routing_key"]).get<std::string>() + "'";
   }
   if (change.kept == 0U && change.messages > 0U) event.text += "; the trash keeps none of them";
-  if (!change.undo.empty()) add_undo(change, event);
+  if (change.undo) add_undo(change, event);
   return event;
 }
 
@@ -238,6 +238,10 @@ class AuditManager final : public AuditOperations, public AuditPort {
   }
   std::vector<json> list(const AuditQuery& query) override;
   Stored note(const Login* login, const ObjectChange& change) override;
+  void note_end(const Login& login, const RedriveInfo& redrive) override {
+    for (AuditEvent& event : end_events(login, redrive)) add(std::move(event), false);
+    write();
+  }
   void forget(const Erased& erased) override;
   void restore(std::string key, const std::string& text) override;
   void flush() override {

@@ -445,8 +445,7 @@ class QueueManager final : public QueueOperations {
         ObjectChange done = change(outcome ? outcome->affected : 0);
         if (keeps && outcome) done.kept = outcome->kept;
         if (done.kept > 0U)
-          done.undo =
-              undo_command(vhost, owner, DeathReason::purged, outcome->removed_ms, *done.kept);
+          done.undo = Undo{vhost, owner, DeathReason::purged, outcome->removed_ms, *done.kept};
         if (done.messages > 0U) core_.audit->note(&login, done);
         // A disk that fails may stop the drop halfway.
         if (outcome || outcome.error().code != 506) core_.audit->withdraw(intent);

@@ -15,6 +15,7 @@
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/redrive_words.h"
 #include "tarrymq/oauth/grant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/retry_names.h"
@@ -144,15 +145,6 @@ Result<void, PeerError> check_replay(Core& core, const Login& login, const Queue
     return usable;
   lock.unlock();
   return VhostFace(core, vhost).may_publish(login, *replay.exchange, key);
-}
-
-/// Returns the part of the trash that a redrive with this filter takes from, if any.
-std::optional<TrashKind> trash_of(const MessageFilter& filter) {
-  if (!filter.ids.empty() && is_trash_id(QueueId{filter.ids.front().queue}))
-    return trash_kind(QueueId{filter.ids.front().queue});
-  if (std::ranges::count(filter.states, MessageState::dropped) > 0) return TrashKind::dropped;
-  if (std::ranges::count(filter.states, MessageState::discarded) > 0) return TrashKind::discarded;
-  return std::nullopt;
 }
 
 /// A redrive takes from the queue or from a part of its trash. `queue` may be another part.
@@ -336,9 +328,10 @@ class RetryManager final : public RetryOperations {
     const bool is_own =
         reader && reader->user == login.user && reader->subject == subject_of(login.token.get());
     if (!found && found.error().code != 404 && !is_own) return answer(found.error());
-    core_.shards[0]->post([this, id, done = once_in_force(core_, std::move(answer))] {
-      core_.redrives->cancel(id, [done] { done({}); });
-    });
+    core_.shards[0]->post(
+        [this, id, user = login.user, done = once_in_force(core_, std::move(answer))] {
+          core_.redrives->cancel(id, "user '" + user + "' asked for it", [done] { done({}); });
+        });
   }
 
  private:

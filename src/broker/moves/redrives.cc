@@ -3,10 +3,13 @@
 #include <algorithm>
 #include <shared_mutex>
 
+#include "broker/audit_port.h"
 #include "broker/auth/access.h"
 #include "broker/core.h"
+#include "broker/moves/desk.h"
 #include "broker/stored/definition_codec.h"
 #include "broker/wording.h"
+#include "tarrymq/broker/redrive_words.h"
 #include "tarrymq/runtime/fair_share.h"
 #include "tarrymq/runtime/log.h"
 
@@ -39,6 +42,10 @@ RedriveOrder order_of(uint64_t id, const RedriveRequest& request) {
   order.dry_run = request.dry_run;
   order.replay = request.replay.value_or(ReplayRange());
   return order;
+}
+
+bool copy_to_same_place(const RedriveRequest& a, const RedriveRequest& b) {
+  return a.replay && b.replay && a.target == b.target && a.replay->exchange == b.replay->exchange;
 }
 
 }  // namespace
@@ -105,10 +112,7 @@ Result<void, std::string> Redrives::restore(const std::string& id_text, const Fi
   const RedriveInfo& info = stored->info;
   std::lock_guard lock(mutex_);
   last_id_ = std::max(last_id_, info.id);
-  if (info.state == kRunning)
-    running_[stored->queue] = info.id;
-  else
-    ended_.insert(info.id);
+  (info.state == kRunning ? running_ : ended_).insert(info.id);
   entries_[info.id] = {info, stored->queue, stored->plan, {}};
   return {};
 }
@@ -156,28 +160,50 @@ void Redrives::start(const Login& login, std::shared_ptr<QueueHandle> queue, Red
   entry.queue = queue->id;
   entry.handle = queue;
   if (!login.token && !login.unrestricted) entry.owner.emplace(core_, login, entry.info);
-  uint64_t other_id = 0;
-  {
-    std::lock_guard lock(mutex_);
-    const auto [running, is_new] = running_.try_emplace(queue->id, last_id_ + 1);
-    if (is_new) {
-      entry.info.id = ++last_id_;
-      entries_[entry.info.id] = entry;
-    } else {
-      other_id = running->second;
-    }
+  entry.by = login;
+  const uint32_t patience_ms = entry.info.request.patience_ms;
+  if (patience_ms > 0) entry.awaited = answer;
+  std::unique_lock lock(mutex_);
+  const auto obstacle = obstacle_to(entry);
+  if (!obstacle) {
+    running_.insert(entry.info.id = ++last_id_);
+    entries_[entry.info.id] = entry;
   }
-  if (other_id != 0) {
-    return answer(
-        PeerError::soft(409, "redrive " + std::to_string(other_id) + " of " +
-                                 queue_named(queue->identity.name, queue->identity.vhost) +
-                                 " is still running; wait for it to finish or cancel it"));
-  }
-  const uint64_t id = entry.info.id;
-  store(entry, [this, id, queue, answer = std::move(answer)] {
+  lock.unlock();
+  if (obstacle) return answer(*obstacle);
+  store(entry, [this, id = entry.info.id, queue, patience_ms, answer = std::move(answer)] {
     run(id, queue);
-    answer(RedriveStarted{id, 0});
+    if (patience_ms == 0) return answer(RedriveStarted{id});
+    core_.shards[0]->post([this, id, patience_ms] {
+      core_.desks[0]->run_later(patience_ms, [this, id] { lose_patience(id); });
+    });
   });
+}
+
+/// A message leaves its queue only once, but two replays would both copy it.
+std::optional<PeerError> Redrives::obstacle_to(const Entry& entry) const {
+  size_t others = 0;
+  for (const uint64_t id : running_) {
+    const Entry& other = entries_.at(id);
+    if (other.queue != entry.queue) continue;
+    const bool repeats = copy_to_same_place(other.info.request, entry.info.request);
+    if (!repeats && ++others < core_.options.redrives_per_queue_max) continue;
+    return PeerError::soft(
+        409,
+        (repeats ? "replay " + std::to_string(id) : std::to_string(others) + " redrives") + " of " +
+            queue_named(entry.info.queue, entry.info.vhost) +
+            (repeats ? " is still copying to the same target; wait for it to finish or cancel it"
+                     : " run already; wait for one to finish or cancel one"));
+  }
+  return std::nullopt;
+}
+
+void Redrives::lose_patience(uint64_t id) {
+  std::unique_lock lock(mutex_);
+  const auto entry = entries_.find(id);
+  const auto answer = entry == entries_.end() ? nullptr : std::exchange(entry->second.awaited, {});
+  lock.unlock();
+  if (answer) answer(RedriveStarted{id});
 }
 
 void Redrives::count(std::shared_ptr<QueueHandle> queue, RedriveRequest request,
@@ -252,14 +278,16 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
     Entry& entry = entries_.at(id);
     entry.info = shown(entry);
     entry.info.state = state;
-    if (const auto running = running_.find(entry.queue);
-        running != running_.end() && running->second == id)
-      running_.erase(running);
+    running_.erase(id);
     ended_.insert(id);
     ending_.try_emplace(id);
+    // The queue's reason begins with the state, and does not know who has asked.
+    if (!entry.why_cancelled.empty() && reason.starts_with(state))
+      reason.replace(0, state.size(), entry.why_cancelled);
     entry.info.reason = std::move(reason);
     entry.info.finished_ms = core_.clock.system_now().floor_ms();
     copy = entry;
+    entry.awaited = nullptr;
   }
   // Nobody may be waiting for it, such as for a shovel that runs as a redrive.
   const bool is_undone = state == state_name(RedriveEnd::stopped) || copy.info.failed > 0;
@@ -268,7 +296,12 @@ void Redrives::ended(uint64_t id, const std::string& state, std::string reason) 
                          copy.info.request.replay ? "replay" : "redrive", id,
                          queue_named(copy.info.queue, copy.info.vhost), state, copy.info.moved,
                          copy.info.matched, copy.info.reason);
-  store(copy, [this, id] { end_stored(id); });
+  if (!has_moved_all(copy.info) || (!copy.awaited && copy.info.matched > 0))
+    core_.audit->note_end(copy.by, copy.info);
+  store(copy, [this, id, answer = copy.awaited] {
+    end_stored(id);
+    if (answer) answer(RedriveStarted{.id = id, .has_ended = true});
+  });
   forget_old();
 }
 
@@ -333,7 +366,7 @@ std::optional<RedriveInfo> Redrives::find(uint64_t id) const {
   return shown(it->second);
 }
 
-void Redrives::cancel(uint64_t id, Task then) {
+void Redrives::cancel(uint64_t id, std::string why, Task then) {
   std::unique_lock lock(mutex_);
   const auto it = entries_.find(id);
   const bool running = it != entries_.end() && it->second.info.state == kRunning;
@@ -342,6 +375,7 @@ void Redrives::cancel(uint64_t id, Task then) {
     return then();
   }
   ending_[id].push_back(std::move(then));
+  if (running) it->second.why_cancelled = std::move(why);
   const auto handle = running ? it->second.handle.lock() : nullptr;
   lock.unlock();
   if (handle) handle->cancel_redrive(id);
@@ -351,7 +385,7 @@ void Redrives::follow_rights(const std::string& user) {
   std::vector<std::pair<RedriveOwner, RedriveInfo>> owned;
   {
     const std::lock_guard lock(mutex_);
-    for (const auto& [queue, id] : running_) {
+    for (const uint64_t id : running_) {
       const Entry& entry = entries_.at(id);
       if (entry.owner && entry.owner->user() == user) owned.emplace_back(*entry.owner, entry.info);
     }
@@ -359,7 +393,8 @@ void Redrives::follow_rights(const std::string& user) {
   if (owned.empty()) return;
   core_.shards[0]->post([this, owned = std::move(owned)] {
     for (const auto& [owner, info] : owned) {
-      if (owner.has_lost_a_right(core_, info)) cancel(info.id, [] {});
+      if (owner.has_lost_a_right(core_, info))
+        cancel(info.id, "user '" + owner.user() + "' has lost a right that it needs", [] {});
     }
   });
 }

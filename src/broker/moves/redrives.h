@@ -8,7 +8,6 @@
 #include <optional>
 #include <set>
 #include <string>
-#include <unordered_map>
 #include <vector>
 
 #include "broker/core.h"
@@ -59,7 +58,7 @@ class Redrives {
   std::optional<RedriveInfo> find(uint64_t id) const;
   /// `then` runs once the redrive has ended and its end is stored. Call this on the first shard,
   /// like start(), so that the cancellation cannot overtake the order.
-  void cancel(uint64_t id, Task then);
+  void cancel(uint64_t id, std::string why, Task then);
   /// Stores those of the ended ones for which `edit` returns true. It must take no lock.
   void edit_ended(const std::function<bool(RedriveInfo&)>& edit);
   /// Soon cancels those that a local user has started with a right that is gone. The caller may
@@ -72,12 +71,18 @@ class Redrives {
     QueueId queue;
     std::optional<RedrivePlan> plan;
     std::weak_ptr<QueueHandle> handle;
-    std::optional<RedriveOwner> owner{};  // It is not stored.
+    std::optional<RedriveOwner> owner{};  // It is not stored, and neither is what follows.
+    Login by{};
+    std::string why_cancelled{};
+    Answer<RedriveStarted> awaited{};  // is set until the request's patience ends
     std::shared_ptr<RedriveProgress> progress = std::make_shared<RedriveProgress>();
   };
 
   static RedriveInfo shown(const Entry& entry);
+  /// Returns why the redrive cannot run beside the others of its queue. It needs the mutex.
+  std::optional<PeerError> obstacle_to(const Entry& entry) const;
   void store(const Entry& entry, Task then);
+  void lose_patience(uint64_t id);
   void run(uint64_t id, std::shared_ptr<QueueHandle> queue);
   void planned(uint64_t id, RedrivePlan plan);
   void ended(uint64_t id, const std::string& state, std::string reason);
@@ -91,8 +96,7 @@ class Redrives {
   mutable std::mutex mutex_;
   std::map<uint64_t, Entry> entries_;  // guarded, by id
   uint64_t last_id_ = 0;               // guarded
-  std::unordered_map<QueueId, uint64_t> running_;  // guarded; the redrive of each queue
-  std::set<uint64_t> ended_;                       // guarded
+  std::set<uint64_t> running_, ended_;  // guarded
   // The redrives that are cancelled or over but not yet stored as such, and who waits for that.
   std::map<uint64_t, std::vector<Task>> ending_;  // guarded
 };

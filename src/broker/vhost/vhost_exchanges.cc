@@ -226,7 +226,7 @@ void VhostFace::delete_exchange(const Actor& actor, std::string exchange_name, b
   if (const uint64_t delayed = holding ? holding->handle->figures()[Figure::delayed] : 0) {
     change.messages = delayed;
     if (holding->stored() && !core_.trashes->why_closed(TrashKind::discarded)) {
-      change.undo = undo_command(name(), holding->identity().name, DeathReason::deleted);
+      change.undo = Undo{name(), holding->identity().name, DeathReason::deleted};
     }
   }
   Removal removal(core_, vhost_);

@@ -11,7 +11,7 @@
 #include "broker/core.h"
 #include "broker/registry/registry.h"
 #include "broker/registry/removal.h"
-#include "tarrymq/queue/trash.h"
+#include "tarrymq/queue/undo.h"
 #include "tarrymq/session/vhost_port.h"
 
 namespace tarry {
@@ -78,18 +78,18 @@ class VhostFace final : public VhostPort {
     bool erase = false;
     uint64_t messages_max = UINT64_MAX;
     std::optional<uint64_t> kept{};  // These are set before the answer, as in RemovedMessages.
-    std::string undo{};
+    std::optional<Undo> undo{};
     uint64_t unacked = 0;
 
     void note(const QueueHandle& queue, DeathReason reason, uint64_t count, uint64_t removed_ms) {
       if (!erase && queue.figures().keeps_jobs) kept = count;
       if (count > 0)
-        undo = undo_command(queue.identity.vhost, queue.identity.name, reason, removed_ms, count);
+        undo = Undo{queue.identity.vhost, queue.identity.name, reason, removed_ms, count};
     }
     /// The undo also covers a deletion that a crash has interrupted, and its count is not exact.
     void note_earlier(const QueueHandle& queue, const BegunDeletion& earlier) {
-      undo = undo_command(queue.identity.vhost, queue.identity.name, DeathReason::deleted,
-                          kept > 0U ? 0 : earlier.removed_ms);
+      undo = Undo{queue.identity.vhost, queue.identity.name, DeathReason::deleted,
+                  kept > 0U ? 0 : earlier.removed_ms};
       kept = std::min(kept.value_or(0) + earlier.messages,
                       queue.figures()[Figure::trash_discarded] + kept.value_or(0));
     }

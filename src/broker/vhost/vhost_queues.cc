@@ -13,6 +13,7 @@
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/vhost/vhost_face.h"
 #include "broker/wording.h"
+#include "tarrymq/amqp/line_ends.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/random.h"

@@ -1,8 +1,11 @@
 #include "http/failures/action_words.h"
 
+#include <absl/strings/ascii.h>
+
 #include <algorithm>
 
 #include "http/api/common.h"
+#include "tarrymq/monitor/concerns.h"
 #include "tarrymq/runtime/duration.h"
 #include "tarrymq/runtime/text.h"
 
@@ -127,6 +130,7 @@ std::string messages_in(MessageState state, uint64_t count) {
 const char* why_left(WaitingAct act, Stays why) {
   switch (why) {
     case Stays::needless:
+      if (act == WaitingAct::postpone) return ", whose wait already ends later.";
       return act == WaitingAct::redeliver ? ", for which no retry is needed." : " dead.";
     case Stays::wrong_state:
       return ", because this action takes only waiting and planned ones (--state waiting).";
@@ -171,7 +175,69 @@ std::string erasure_text(const FailureOutcome& outcome) {
   return text;
 }
 
+/// Returns the past and the infinitive of what an action does to these matches.
+std::pair<std::string, std::string> verbs_of(WaitingAct act, const MatchCounts& matched) {
+  if (act == WaitingAct::postpone) return {"Postponed", "postpone"};
+  if (act == WaitingAct::dead_letter) return {"Dead-lettered", "dead-letter"};
+  if (act != WaitingAct::redeliver) return {"Erased", "erase"};
+  if (matched.discarded > 0 && matched.discarded == matched.sum()) return {"Restored", "restore"};
+  if (matched.planned > 0 && matched.planned == matched.sum()) return {"Released", "release"};
+  return {"Retried", "retry"};
+}
+
+/// Returns "of queue 'q' in vhost '/'", if all matches are of one queue.
+std::string place_text(const std::string& vhost, const FailureOutcome& outcome) {
+  const auto& queues = outcome.failed_in;
+  return (queues.size() == 1 ? "of queue '" + queues.begin()->first + "' " : "") + "in vhost '" +
+         vhost + "'";
+}
+
+std::string result_text(const std::string& vhost, const FailureOrder& order,
+                        const FailureOutcome& outcome) {
+  const auto [past, verb] = verbs_of(order.act, outcome.matched);
+  const uint64_t taken = outcome.affected + outcome.started, matched = outcome.matched.sum();
+  const bool goes_on = outcome.started > 0 || (order.rate && taken > 0);
+  return (goes_on ? "Started to " + verb : past) + " " +
+         (taken < matched ? std::to_string(taken) + " of " : "") +
+         counted(std::max(taken, matched), "message ", "messages ") + place_text(vhost, outcome) +
+         "." + outcome.remarks;
+}
+
+bool is_undo(const FailureOrder& order) {
+  const auto& reason = order.filter.reason;
+  return order.act == WaitingAct::redeliver && (reason == "purged" || reason == "deleted");
+}
+
 }  // namespace
+
+std::string as_sentence(std::string text) {
+  if (!text.empty()) text.front() = absl::ascii_toupper(static_cast<unsigned char>(text.front()));
+  return text.ends_with('.') || text.contains("run: tarrymqctl") ? text : text + ".";
+}
+
+void report_action(const std::string& vhost, const FailureOrder& order,
+                   const FailureOutcome& outcome, Report& report) {
+  const uint64_t matched = outcome.matched.sum();
+  for (const std::string& problem : outcome.problems)
+    report.warnings.push_back(as_sentence(problem));
+  if (matched == 0 && is_undo(order)) {
+    report.warnings.emplace_back(
+        "The trash has none of these messages. They were brought back or erased before, or the "
+        "trash could not keep them.");
+  }
+  report.messages = order.dry_run ? matched : outcome.affected;
+  if (order.act == WaitingAct::drop || order.act == WaitingAct::erase)
+    report.messages_lost = report.messages;
+  if (!order.dry_run) {
+    report.summary = result_text(vhost, order, outcome) + left_text(order, outcome);
+    return;
+  }
+  report.summary = summary_of(order, outcome);
+  report.notes = {"This takes only messages " + place_text(vhost, outcome) +
+                  ", and none that fail or arrive later."};
+  if (order.act == WaitingAct::dead_letter && matched > 0)
+    report.notes.emplace_back("A retry can bring them back from where they go.");
+}
 
 std::vector<std::string> unsearched_sentences(const Unsearched& unsearched) {
   std::vector<std::string> sentences;

@@ -7,6 +7,7 @@
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/monitor/concerns.h"
 
 namespace tarry::http {
 namespace {
@@ -125,8 +126,10 @@ constexpr Field kActionFields[] = {{"filter", Field::object, kOptional, kWideFil
                                    {"reset_budget", Field::flag},
                                    {"delay", Field::duration}};
 
-FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& reader) {
-  FailureOrder order{act};
+FailureOrder read_failure_order(Context& context, Request& request, WaitingAct act,
+                                BodyReader& reader) {
+  FailureOrder order{.act = act, .as_of_ms = pin_time(context, request)};
+  if (request.confirmed) order.limit = request.confirmed->messages;
   const Json& body = reader.body();
   std::vector<Field> known(std::begin(kActionFields), std::end(kActionFields));
   std::erase_if(known, [act](const Field& field) {
@@ -147,7 +150,7 @@ FailureOrder read_failure_order(Context& context, WaitingAct act, BodyReader& re
   if (reader.flag("all", false) && body.contains("filter"))
     reader.fail("the body must have either 'filter' or 'all'");
   if (!reader.flag("all", false) && terms.empty()) reader.fail(kNoCondition);
-  order.filter = wide_filter_of_terms(context, terms, reader, order.or_held);
+  order.filter = wide_filter_of_terms(context, terms, reader, order.or_held, order.as_of_ms);
   order.help = context.monitor.erasure_help;
   return order;
 }
@@ -178,6 +181,7 @@ Json outcome_json(const FailureOrder& order, const FailureOutcome& outcome, Time
            {"streams", outcome.streams},
            {"at", day.from_broker_ms(outcome.at_ms)},
            {"affected", outcome.affected},
+           {"started", outcome.started},
            {"failed", outcome.failed},
            {"queues", outcome.queues},
            {"redrives", outcome.redrives},
@@ -194,12 +198,21 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
   BodyReader reader(*request);
   // The filter of a list is in its query. Here it would be ignored, and the action would take more.
   if (!request->query.empty()) reader.fail("an action takes no query; put the filter in the body");
-  FailureOrder order = read_failure_order(context, *act, reader);
+  FailureOrder order = read_failure_order(context, *request, *act, reader);
   order.dry_run = read_dry_run(*request, reader);
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
   const auto answer = [request, order,
                        day = context.broker.node->time_of_day()](const FailureOutcome& outcome) {
+    if (outcome.has_grown) {
+      return Response::error(
+          412, "more_messages",
+          "Nothing was changed, because " +
+              counted(outcome.matched.sum(), "message matches", "messages match") +
+              " now instead of " + std::to_string(order.limit) + ".");
+    }
+    report_action(request->capture(0), order, outcome, request->report);
     request->audit.is_dry_run = order.dry_run;
+    if (outcome.started > 0) request->audit.value = {{"redrives", outcome.redrives}};
     request->audit.count = outcome.affected;
     // An erasure may change the records although it finds no message.
     if (order.act != WaitingAct::erase || !outcome.queues.empty())
@@ -212,6 +225,10 @@ void act_on_failures(Context& context, std::shared_ptr<Request> request, Respond
 
 void word_filtered_action(AuditEvent& event, const Request& request, const Json& body, bool) {
   word_action(event, request, body, false);
+  if (request.audit.value.contains("redrives")) {
+    event.text = "started to retry #";
+    event.new_value.update(body);
+  }
   const Json filter = audit_field(body, "filter");
   event.name = audit_text(filter, filter.contains("in_queue") ? "in_queue" : "queue");
   if (request.segments.back() != "erase") return;
@@ -239,6 +256,8 @@ void add_failure_routes(Router& router, Context& context) {
       "200")
       .on(Work::survey)
       .body(kActionFields)
+      .says({"the messages that match"})
+      .dry_run(DryRun::bounded)
       .audit({.kind = "queue", .amend = word_filtered_action});
 }
 

@@ -4,10 +4,12 @@
 #include "http/failures/lost_settings.h"
 #include "http/failures/removals.h"
 #include "http/json/filter_json.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/monitor/concerns.h"
 #include "tarrymq/queue/setting_table.h"
+#include "tarrymq/queue/undo.h"
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf8.h"
@@ -275,6 +277,12 @@ void purge_group(Context& context, std::shared_ptr<Request> request, Responder r
       answer_by(std::move(responder),
                 [request](const GroupAnswer& done) {
                   request->audit.count = done.purged;
+                  if (done.kept > 0) {
+                    const Undo undo{request->capture(0), request->capture(1), DeathReason::purged,
+                                    done.removed_ms, done.kept};
+                    request->report.undo = undo_request(undo);
+                    request->audit.value = undo_value(undo, done.kept);
+                  }
                   request->report.summary =
                       "Purged " + counted(done.purged, "message", "messages") + " from " +
                       object_words(*request) + "." + trash_in_words(done.purged, done.kept);

@@ -1,6 +1,7 @@
 // Lists, counts and exports the messages that match a filter (retry-spec 48).
 #include <array>
 
+#include "http/api/auditor.h"
 #include "http/api/common.h"
 #include "http/failures/action_words.h"
 #include "http/json/filter_json.h"
@@ -9,6 +10,7 @@
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/failures.h"
 #include "tarrymq/broker/management/node.h"
+#include "tarrymq/runtime/error_text.h"
 #include "tarrymq/runtime/text.h"
 
 namespace tarry::http {
@@ -58,6 +60,7 @@ ShownMessage shown_found(FoundMessage& message, TimeOfDay day) {
   out["stored_in"] = message.stored_in;
   out["state"] = message_state_name(message.state);
   out["reason"] = text_or_null(message.reason);
+  out["error_line"] = text_or_null(error_line(message.last_error));
   out["cause"] = text_or_null(message.cause);
   out["cause_id"] = text_or_null(message.cause_id);
   out["last_attempt"] = message.last_attempt;
@@ -83,8 +86,23 @@ std::string csv_cell(std::string_view text) {
   return cell + '"';
 }
 
+/// A letter is stored as a new message, but a row tells how it was published. No header has the
+/// time of that.
+void tell_as_published(Json& fields) {
+  const Json& state = fields["state"];
+  if (state != "dead" && state != "dropped" && state != "discarded") return;
+  const Json::json_pointer newest("/properties/headers/x-death/0"), key("/routing-keys/0");
+  const Json death = state == "dead" && fields.contains(newest) ? fields[newest] : Json();
+  if (death.contains(key) && audit_field(death, "queue") == fields["queue"]) {
+    fields["exchange"] = audit_field(death, "exchange");
+    fields["routing_key"] = death[key];
+  }
+  fields["published_at"] = nullptr;
+}
+
 void append_csv_row(std::string& text, ShownMessage message) {
   Json& fields = message.fields;
+  tell_as_published(fields);
   for (const char* key : {"message_id", "correlation_id"}) fields[key] = fields["properties"][key];
   fields["payload"] = message.as_text ? message.payload : base64_encode(message.payload);
   for (const std::string_view column : kCsvColumns) {

@@ -5,16 +5,36 @@
 
 namespace tarry::http {
 
-MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader) {
-  auto filter =
-      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context.monitor));
+namespace {
+
+Result<MessageFilter, std::string> parse_filter(Context& context, const FilterTerms& terms,
+                                                std::optional<uint64_t> as_of_ms) {
+  const TimeOfDay day = context.broker.node->time_of_day();
+  return MessageFilter::parse(
+      terms, day, as_of_ms ? day.from_broker_ms(*as_of_ms) : present_ms(context.monitor));
+}
+
+}  // namespace
+
+std::optional<uint64_t> pin_time(Context& context, Request& request) {
+  if (request.confirmed) return static_cast<uint64_t>(request.confirmed->at_ms);
+  if (!request.audit.is_dry_run) return std::nullopt;
+  // It is rounded down, so that whatever fails during the count lies behind it.
+  const uint64_t now_ms = context.broker.node->now().floor_ms();
+  request.report.at_ms = static_cast<int64_t>(now_ms);
+  return now_ms;
+}
+
+MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader,
+                              std::optional<uint64_t> as_of_ms) {
+  auto filter = parse_filter(context, terms, as_of_ms);
   if (filter) return std::move(*filter);
   reader.fail("filter: " + filter.error());
   return {};
 }
 
 MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyReader& reader,
-                                   bool& or_held) {
+                                   bool& or_held, std::optional<uint64_t> as_of_ms) {
   size_t queues = 0;
   for (auto& [key, value] : terms) {
     if (key == "in_queue") {
@@ -26,8 +46,7 @@ MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyRead
   }
   if (or_held && queues > 1)
     reader.fail("filter: 'in_queue' may be given only once, and not with 'queue'");
-  auto filter =
-      MessageFilter::parse(terms, context.broker.node->time_of_day(), present_ms(context.monitor));
+  auto filter = parse_filter(context, terms, as_of_ms);
   if (filter) return std::move(*filter);
   const bool lists_keys = filter.error().find("valid keys: ") != std::string::npos;
   reader.fail("filter: " + filter.error() + (lists_keys ? ", in_queue" : ""));
@@ -83,7 +102,7 @@ bool read_dry_run(const Request& request, BodyReader& reader) {
   }
   if (reader.body().contains("dry_run") && !reader.has("dry_run"))
     reader.fail("'dry_run' must be true or false");
-  return reader.flag("dry_run", false);
+  return reader.flag("dry_run", false) || request.audit.is_dry_run;
 }
 
 constexpr struct {

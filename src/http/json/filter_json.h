@@ -36,11 +36,16 @@ Result<WaitingAct, Response> read_action(const Request& request, const std::stri
 /// Words the audit entry of that action.
 void word_action(AuditEvent& event, const Request& request, const Json& body, bool is_shown);
 
-/// Fails the reader if the terms are no valid filter.
-MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader);
+/// Returns the broker time from which a bounded dry run and its confirmed change both count, and
+/// nothing for any other request.
+std::optional<uint64_t> pin_time(Context& context, Request& request);
+/// Fails the reader if the terms are no valid filter. Its durations count from `as_of_ms`, which is
+/// in broker time, or else from the present.
+MessageFilter filter_of_terms(Context& context, const FilterTerms& terms, BodyReader& reader,
+                              std::optional<uint64_t> as_of_ms = {});
 /// Also takes `in_queue`, which it returns as `queue`, and then sets `or_held`.
 MessageFilter wide_filter_of_terms(Context& context, FilterTerms terms, BodyReader& reader,
-                                   bool& or_held);
+                                   bool& or_held, std::optional<uint64_t> as_of_ms = {});
 /// Returns the terms of the object `filter` in a body. A list gives one term for each value. With
 /// `skips_unset`, null counts as absent, and so does "" for reason, queue and header.
 FilterTerms filter_terms(BodyReader& reader, bool skips_unset, bool takes_unacked = false);

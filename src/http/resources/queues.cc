@@ -9,6 +9,7 @@
 #include "http/json/stream_json.h"
 #include "http/resources/queue_selection.h"
 #include "tarrymq/broker/json_objects.h"
+#include "tarrymq/broker/management/audit.h"
 #include "tarrymq/broker/management/connections.h"
 #include "tarrymq/broker/management/flows.h"
 #include "tarrymq/monitor/concerns.h"
@@ -163,7 +164,7 @@ Answer<RemovedMessages> answer_removal(const Request& request, const Responder& 
   return answer_by(responder, [](const RemovedMessages& removed) {
     Json answer{{"message_count", removed.count}};
     if (removed.kept) answer["kept"] = *removed.kept;
-    if (!removed.undo.empty()) answer["undo"] = removed.undo;
+    if (removed.undo) answer["undo"] = removed.undo->command();
     return Response::json(answer);
   });
 }
@@ -174,6 +175,7 @@ Answer<RemovedMessages> report_removal(const std::shared_ptr<Request>& request,
   return
       [=, answer = answer_removal(*request, responder)](Result<RemovedMessages, PeerError> done) {
         if (done && request->confirmed) {
+          if (done->undo) request->report.undo = undo_request(*done->undo);
           const uint64_t count = done->count + done->unacked;
           const std::string messages = counted(count, "message", "messages");
           const std::string queue = object_words(*request);

@@ -5,14 +5,12 @@
 #include "queue/dead_letters/outgoing_letter.h"
 #include "queue/ready/lane.h"
 #include "tarrymq/amqp/table_writer.h"
+#include "tarrymq/queue/undo.h"
 #include "tarrymq/storage/last_parks.h"
 
 // A message that was purged, deleted with its queue or taken for a duplicate has not died. The
 // trash keeps it with a mark in place of x-death, and the mark goes when it comes back.
 namespace tarry {
-
-/// The broker time of the purge or deletion, by which its undo finds the messages.
-inline constexpr std::string_view kRemovedAtHeader = "x-tarry-removed-at";
 
 /// The letter has no target yet.
 OutgoingLetter make_removed_letter(const QueueContext& queue, const RecordView& record,

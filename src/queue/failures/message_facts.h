@@ -61,6 +61,9 @@ class MessageFacts {
   }
 
   /// Says which message it is, if its record has been read.
+  MessageId id_in(QueueId holder) const {
+    return {holder.value, lane_, fetched.position.segment, fetched.position.ordinal};
+  }
   uint64_t message() const { return message_id(lane_, fetched.position); }
   bool has_died() const { return state == letter_state(home_); }
   bool is_snoozed() const;

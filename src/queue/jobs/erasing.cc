@@ -14,15 +14,16 @@ namespace {
 
 class Erasing final : public QueueJob, public RecordWalk::Visitor {
  public:
-  Erasing(const QueueParts& parts, std::function<Withdrawals&()> withdrawals, MessageFilter filter,
-          WaitingAct act, std::function<void(EraseOutcome)> done)
+  Erasing(const QueueParts& parts, std::function<Withdrawals&()> withdrawals, EraseOrder order,
+          std::function<void(EraseOutcome)> done)
       : QueueJob(parts.queue, parts.lanes),
         parts_(parts),
         withdrawals_(std::move(withdrawals)),
-        filter_(std::move(filter)),
-        takes_all_(act == WaitingAct::erase),
+        filter_(std::move(*order.filter)),
+        takes_all_(order.act == WaitingAct::erase),
+        limit_(order.limit),
         done_(std::move(done)),
-        matcher_(parts, filter_, act) {}
+        matcher_(parts, filter_, order.act) {}
 
   bool step() override {
     if (!advance()) {
@@ -88,6 +89,7 @@ class Erasing final : public QueueJob, public RecordWalk::Visitor {
 
   Next visit(Lane& lane, const SegmentView& segment, const Position& position,
              Standing standing) override {
+    if (outcome_.erased.sum() >= limit_) return Next::lane;
     if (lane.is_erased(position)) return Next::record;
     Fetch fetch = match(lane, segment, position, standing);
     MessageFacts& facts = matcher_.facts();
@@ -140,14 +142,18 @@ class Erasing final : public QueueJob, public RecordWalk::Visitor {
       stage_ = Stage::end;
       again();
     };
-    parts_.jobs.start(std::make_shared<WaitingAction>(
-        parts_, WaitingOrder{.act = WaitingAct::drop, .filter = filter_, .purges = true}, erased));
+    const WaitingOrder order{.act = WaitingAct::drop,
+                             .filter = filter_,
+                             .purges = true,
+                             .limit = limit_ - outcome_.erased.sum()};
+    parts_.jobs.start(std::make_shared<WaitingAction>(parts_, order, erased));
   }
 
   const QueueParts parts_;
   const std::function<Withdrawals&()> withdrawals_;
   const MessageFilter filter_;
   const bool takes_all_;
+  const uint64_t limit_;
   const std::function<void(EraseOutcome)> done_;
   const bool allows_living_ = !queue_.is_trash() && filter_.allows(MessageState::unacked);
   MessageMatcher matcher_;
@@ -174,8 +180,8 @@ void start_erasing(const QueueParts& parts, std::function<Withdrawals&()> withdr
   parts.queue.schedule();
   if (order.forget) forget_errors(parts, *order.forget);
   if (!order.filter) return done({});
-  parts.jobs.start(std::make_shared<Erasing>(parts, std::move(withdrawals),
-                                             std::move(*order.filter), order.act, std::move(done)));
+  parts.jobs.start(
+      std::make_shared<Erasing>(parts, std::move(withdrawals), std::move(order), std::move(done)));
 }
 
 }  // namespace tarry

@@ -138,7 +138,7 @@ class GroupPurge final : public GroupJob {
   /// Their number is fixed, because publishers must not keep the purge going.
   void begin_ready_ones(uint64_t ready) {
     left_ = std::min(ready, messages_max_ - std::min(messages_max_, answer_.purged));
-    if (answer_.purged == 0) answer_.removed_ms = queue_.now_ms();
+    answer_.removed_ms = asked_ms_;
     const QueueFigures& figures = queue_.figures();
     const uint64_t fitting =
         fitting_in_trash(parts_.dead_letters.room_in_trash(TrashKind::discarded),
@@ -159,11 +159,12 @@ class GroupPurge final : public GroupJob {
     WaitingOrder order{WaitingAct::drop, MessageFilter{}};
     order.filter->group = key_;
     order.purges = order.to_trash = true;
+    order.removed_ms = asked_ms_;
+    order.limit = messages_max_;
     const auto dropped = [this, alive = weak_from_this()](const WaitingOutcome& outcome) {
       if (alive.expired()) return;
       answer_.purged += outcome.affected;
       answer_.kept = outcome.kept;
-      answer_.removed_ms = outcome.removed_ms;
       answer_.error = outcome.error;
       state_ = State::ready_ones;
       again();

@@ -98,6 +98,10 @@ bool value_has_term(const FieldView& field, std::string_view term, bool is_top =
   return has_term(header_text(field).value_or(""), term);
 }
 
+bool has_id(const QueueContext& queue, const MessageFacts& facts, std::string_view term) {
+  return std::ranges::count(term, '-') == 3 && MessageId::parse(term) == facts.id_in(queue.id);
+}
+
 bool mentions(const MessageFacts& facts, std::string_view term) {
   return has_term(as_text(facts.fetched.record.body.bytes()), term) ||
          has_term(facts.error, term) || has_term(facts.properties.message_id.value_or(""), term) ||
@@ -177,7 +181,7 @@ bool facts_match(const MessageFilter& filter, const QueueContext& queue, Message
       !has_header(filter, facts.properties.headers) || !has_route(filter, facts) ||
       !has_group(filter, queue, facts) || (filter.error && !has_part(facts.error, *filter.error)) ||
       (filter.body && !has_part(as_text(record.body.bytes()), *filter.body)) ||
-      (filter.text && !mentions(facts, *filter.text)) ||
+      (filter.text && !mentions(facts, *filter.text) && !has_id(queue, facts, *filter.text)) ||
       (!filter.cause_ids.empty() && !has_cause(filter, facts.cause_id())))
     return false;
   if (!is_readable(filter, queue, facts)) return false;

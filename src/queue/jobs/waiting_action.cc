@@ -159,7 +159,7 @@ bool WaitingAction::start() {
 
 /// Starts the next scan. Returns false if nothing is left to look for.
 bool WaitingAction::scan() {
-  if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0)) return false;
+  if (!companion() || !whole_ || (sieve_ && sieve_->left() == 0) || room() == 0) return false;
   state_ = State::scanning;
   companion()->scan(
       from_, 0, order_.filter ? kFilteredScanCount : kScanCount,
@@ -240,7 +240,7 @@ bool WaitingAction::match_some() {
   uint64_t read_bytes = 0;
   const bool reads = needs_record();
   bool waits = false;
-  for (; next_ < found_.size() && !waits; ++next_) {
+  for (; next_ < found_.size() && !waits && group.size() < room(); ++next_) {
     const DueFound& found = found_[next_];
     if (!wanted(found)) continue;
     Lane* lane = lanes_.find(found.entry.lane);
@@ -328,7 +328,7 @@ void WaitingAction::drop(Lane& lane, const DueEntry& entry) {
   if (!order_.to_trash) return parts_.dead_letters.end(lane, {entry.position, 1}, EndCause::erased);
   if (is_first) {
     trash_room_bytes_ = parts_.dead_letters.room_in_trash(TrashKind::discarded);
-    outcome_.removed_ms = parts_.queue.now_ms();
+    outcome_.removed_ms = order_.removed_ms != 0 ? order_.removed_ms : parts_.queue.now_ms();
   }
   if (const uint64_t bytes = entry.body_bytes + kUsualHeaderBytes; bytes <= trash_room_bytes_) {
     ++outcome_.kept;

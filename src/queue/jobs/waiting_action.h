@@ -47,6 +47,10 @@ class WaitingAction final : public QueueJob {
   Companion* companion() const { return parts_.waiting.companion(); }
   bool advance();
   bool drops_all() const { return order_.act == WaitingAct::drop && !order_.filter; }
+  /// Returns how many more messages the order's limit allows.
+  uint64_t room() const {
+    return order_.limit - (outcome_.affected + outcome_.failed + moving_.size());
+  }
   bool earlier_ones_are_parked();
   bool redelivered_ones_are_back() const;
   bool start();

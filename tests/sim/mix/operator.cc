@@ -233,7 +233,7 @@ void Operator::replay(size_t queue) {
   const auto& stream = scene_.ledger.stream();
   auto next = stream.lower_bound(replayed_until_[queue]);
   look_at_replay();
-  if (replay_id_ != 0 || next == stream.end()) return;
+  if (replay_id_ != 0 || redrives_run() || next == stream.end()) return;
   RedriveRequest request;
   request.target = scene_.plan.queues[queue].name;
   if (random_.one_in(3)) request.rate = random_.size(20, 1000);
@@ -247,7 +247,6 @@ void Operator::replay(size_t queue) {
   }
   replayed_until_[queue] = range.to.value + 1;
   trace("replays " + range.from.text() + " to " + range.to.text() + " into " + request.target);
-  // It is refused while one goes on whose answer a crash has taken.
   management_->retries->start_redrive(
       login_, "/", kStream, request,
       answer(true, [this](const auto& started) { replay_id_ = started->id; }));

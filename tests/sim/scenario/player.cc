@@ -299,7 +299,10 @@ class Player {
     machine_.emplace(disk_, sim::Machine::Shards{scenario_.shards});
     machine_->clock().advance_ms(now_);
     disk_.files->set_cold(scenario_.little_memory);
-    if (!machine_->start({scenario_.small_segments, scenario_.little_memory}))
+    // The model follows one redrive of a queue, and expects that a second one is refused.
+    if (!machine_->start({.small_segments = scenario_.small_segments,
+                          .little_memory = scenario_.little_memory,
+                          .redrives_per_queue_max = 1}))
       throw std::runtime_error("the broker does not start");
   }
 

@@ -142,6 +142,12 @@ TEST(Cause, Rule46_RandomIdsOfAnyLengthGiveOneCause) {
 }
 
 // Stored redrives and users' scripts have these.
+TEST(Cause, Rule46_EscapesAreNoNumbers) {
+  EXPECT_EQ(cause_of(R"(no \ud83d\ude00 for M\u00fcller in order 17)"),
+            R"(no \ud83d\ude00 for M\u00fcller in order *)");
+  EXPECT_EQ(cause_of(R"(\u001b[1;31mTimeout\x1b[0m after 30 s)"), "Timeout after * s");
+}
+
 TEST(Cause, Rule46_AnIdNeverChanges) { EXPECT_EQ(cause_id("No error text"), "64ccfbd69cfb"); }
 
 }  // namespace

@@ -16,7 +16,7 @@ constexpr Action kRetryAction{
     "retry_messages",
     "retry",
     "retry",
-    "started to retry",
+    "retried",
     "Retries waiting messages now, and sends dead, dropped or discarded ones back to their queues",
     "--cause 9f3a01bc77d2 --rate 100 --dry-run\n"
     "  tarrymqctl retry_messages --queue payments --state dropped_only",
@@ -100,12 +100,16 @@ void refuse_held_letters(Session& session, const std::string& route, Json body) 
                                   "--stored-in instead"};
 }
 
-/// Asks after a dry run, and then narrows `body` so that it covers nothing that matches only later.
-/// An erasure is not narrowed, because a message that fails meanwhile must not escape it.
+/// Asks after a dry run, and then keeps the next request to what that has counted. An erasure is
+/// not kept to it, because a message that fails meanwhile must not escape.
 void confirm_action(Session& session, const std::string& vhost, const Action& action, Json& body) {
-  Json trial = body;
-  trial["dry_run"] = true;
-  const Json plan = session.client().send("POST", path("messages", vhost, action.route), trial);
+  const std::string route = path("messages", vhost, action.route);
+  Json plan = is(action, kEraseAction) ? Json() : session.dry_run("POST", route, body.dump());
+  if (plan.is_null()) {
+    Json trial = body;
+    trial["dry_run"] = true;
+    plan = session.client().send("POST", route, trial);
+  }
   const uint64_t count = sum_at(plan, "matched");
   session.say(text_at(plan, "summary"));
   if (count > 0 || is(action, kEraseAction)) {
@@ -116,6 +120,8 @@ void confirm_action(Session& session, const std::string& vhost, const Action& ac
     });
   }
   if (is(action, kEraseAction)) return;
+  if (plan.contains("token"))
+    return session.client().add_header("Tarry-Confirm: " + text_at(plan, "token"));
   body.erase("all");
   body["filter"]["failed_before"] = plan.at("at");
 }
@@ -176,13 +182,19 @@ void require_expected(const Action& action, const ActionOptions& o, uint64_t mat
   throw Failure{kExitRefused, text};
 }
 
+std::string deed_of(const Action& action, const ActionOptions& o, const Json& answer) {
+  const uint64_t started = number_at(answer, "started");
+  return (started > 0 || o.body.contains("rate") ? "started to retry" : action.done) +
+         (" " + counted(number_at(answer, "affected") + started, "message"));
+}
+
 void act(Session& session, const std::string& vhost, const Action& action, const ActionOptions& o) {
   Json body = action_body(action, o);
   const std::string route = path("messages", vhost, action.route);
   refuse_held_letters(session, route, body);
   const bool asks = !o.dry_run && session.asks() && o.ids.size() != 1;
-  if (asks) confirm_action(session, vhost, action, body);
   body["dry_run"] = o.dry_run;
+  if (asks) confirm_action(session, vhost, action, body);
   Json answer = session.client().send("POST", route, body);
   const bool is_complete = answer.value("complete", true);
   if (session.format() == Format::json) {
@@ -190,16 +202,16 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   } else {
     if (!asks || !is_complete || is(action, kEraseAction))
       std::cout << cell(answer["summary"]) << "\n";
-    std::cout << (o.dry_run
-                      ? "this was a dry run, and nothing was changed"
-                      : action.done + (" " + counted(number_at(answer, "affected"), "message")))
+    std::cout << (o.dry_run ? "this was a dry run, and nothing was changed"
+                            : deed_of(action, o, answer))
               << "\n";
   }
   std::cout.flush();
   const uint64_t matched = sum_at(answer, "matched"), selected = matched + sum_at(answer, "left");
   if (selected == 0) explain_no_match(session, vhost, action, o);
   if (o.filter.empty()) warn_of_missing(session, o.ids, selected);
-  const bool moved_all = follow_redrives(session, answer, o.wait);
+  const bool moved_all =
+      follow_redrives(session, answer, o.wait || at_path(answer, "started") == 0);
   if (const std::string problems = joined(answer["problems"], "; "); !problems.empty())
     throw Failure{kExitRefused, problems};
   if (!is_complete || !moved_all)

@@ -19,15 +19,18 @@ struct RedriveOptions {
   bool keep_budget = false, dry_run = false, wait = false;
 };
 
-/// Counting the matches of a filter reads the whole queue, so it is done only for a question.
+/// Counting the matches reads the whole queue, so it is done only for a question. The next request
+/// then moves no more than that count.
 std::string redrive_plan(Session& session, const std::string& vhost, const RedriveOptions& o,
-                         const std::string& at, Json body, uint64_t ready) {
+                         const std::string& at, const Json& body, uint64_t ready) {
   uint64_t count = ready;
   bool exact = !body.contains("filter") && o.replay.empty();
-  if (!exact && session.asks()) {
-    body["dry_run"] = true;
-    count = number_at(session.client().send("POST", at, body), "matched");
+  if (const Json plan = session.asks() ? session.dry_run("POST", at, body.dump()) : Json();
+      !plan.is_null()) {
+    count = number_at(plan, "messages");
     exact = true;
+    for (const Json& warning : plan.at("warnings")) session.say(cell(warning));
+    if (count > 0) session.client().add_header("Tarry-Confirm: " + text_at(plan, "token"));
   }
   if (o.limit > 0) count = std::min(count, o.limit);
   if (count == 0) return "";
@@ -91,7 +94,14 @@ void redrive(Session& session, const std::string& vhost, const RedriveOptions& o
     taken -= std::min(ready, point_to_faults(session, vhost, o.queue));
   if (!o.dry_run) session.confirm([&] { return redrive_plan(session, vhost, o, at, body, taken); });
   const Json answer = session.client().send("POST", at, body);
-  if (o.dry_run || !o.wait) return print_object(answer, session.format());
+  if (o.dry_run) return print_object(answer, session.format());
+  // The answer to a confirmed one has a warning if it has already failed.
+  if (const Json& id = answer.at("id"); !o.wait && at_path(answer, "warnings").empty()) {
+    print_object({{"id", id}}, session.format());
+    if (session.format() == Format::table)
+      session.say("it has started; tarrymqctl redrive_status " + cell(id) + " shows the progress");
+    return;
+  }
   const Json end = wait_for_redrive(session, at_path(answer, "id"), ready);
   print_object(end, session.format());
   require_completed(end);
@@ -104,6 +114,8 @@ void show_redrive(Session& session, const VhostFilter& vhosts, const RedriveOpti
 void cancel_redrive(Session& session, const VhostFilter& vhosts, const RedriveOptions& o) {
   (void)find_redrive(session, vhosts, o.id);
   session.client().remove(path("redrives", o.id));
+  if (session.format() == Format::table)
+    session.say(cell(at_path(session.client().try_get(path("redrives", o.id)), "summary")));
 }
 
 void add_redrive_options(CLI::App* command, RedriveOptions& o) {

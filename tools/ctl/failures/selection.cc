@@ -234,7 +234,8 @@ std::string error_line(const Json& message) {
   // A list has no column for the reason, and nothing else would tell why the retries ended early.
   if (error.empty() && text_at(message, "reason") == "max_age")
     return text_at(message, "cause") + " (given up at its maximum age)";
-  return error.empty() || error.find('\n') != std::string::npos ? text_at(message, "cause") : error;
+  const std::string line = text_at(message, "error_line");
+  return !line.empty() ? line : error.empty() ? text_at(message, "cause") : error;
 }
 
 std::string state_text(const Json& message) {

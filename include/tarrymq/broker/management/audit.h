@@ -11,6 +11,8 @@
 
 namespace tarry {
 
+struct Undo;
+
 /// A change that has succeeded. The values may hold secrets, which the record leaves out.
 struct AuditEvent {
   Login by;
@@ -47,6 +49,13 @@ class AuditOperations {
   /// Returns the entries as the HTTP API shows them, the newest first.
   virtual std::vector<nlohmann::json> list(const AuditQuery& query) = 0;
 };
+
+/// Returns the HTTP request that brings the messages back, as `method`, `path` and `body`.
+nlohmann::json undo_request(const Undo& undo);
+/// Returns the new value of the entry of a purge or a deletion.
+nlohmann::json undo_value(const Undo& undo, std::optional<uint64_t> kept);
+/// Returns the end of a redrive for the history of its source, and for that of its one target.
+std::vector<AuditEvent> end_events(const Login& login, const RedriveInfo& redrive);
 
 inline constexpr const char* kHiddenSecret = "(hidden)";
 /// Returns the value without passwords, hashes, tokens, the credentials in URIs, and the paths and

@@ -101,6 +101,11 @@ struct FailureOrder {
   /// run. What that queue refuses is the error of the whole order, and ids may be WaitingIds.
   std::optional<std::string> waiting_in{};
   ErasureHelp help{};
+  /// The broker time that the order counts from, if that is not the present. It takes nothing that
+  /// has failed or arrived since.
+  std::optional<uint64_t> as_of_ms{};
+  /// The order fails if more messages match, and takes no more if they come to match meanwhile.
+  uint64_t limit = UINT64_MAX;
 };
 
 /// Why an action leaves a message that its filter selects.
@@ -117,9 +122,13 @@ enum class Stays : uint8_t {
 struct FailureOutcome {
   MatchCounts matched;                     // without those that are left
   uint64_t at_ms = 0;                      // The matches had failed before this broker time.
-  uint64_t affected = 0, failed = 0;       // A redrive counts as affected when it has started.
+  uint64_t affected = 0, failed = 0;
+  uint64_t started = 0;    // Redrives go on with these in the background.
+  bool has_grown = false;  // More match than the order's limit, so nothing was changed.
+  std::string remarks{};   // of the redrives that have completed, as redrive_remarks() has them
   std::map<std::string, uint64_t> failed_in;  // the matches, by the queue in which they failed
-  /// The affected messages by queue. A dead letter counts where it was, and where it died.
+  /// The affected and started messages by queue. A dead letter counts where it was, and where it
+  /// died.
   std::map<std::string, uint64_t> queues;
   std::vector<uint64_t> redrives;
   std::vector<std::string> problems;

@@ -2,6 +2,7 @@
 
 #include "tarrymq/broker/management.h"
 #include "tarrymq/broker/management/preview.h"
+#include "tarrymq/queue/undo.h"
 
 namespace tarry {
 
@@ -65,7 +66,7 @@ struct RemovedMessages {
   uint64_t count = 0;
   /// By the trash, if the queue keeps jobs. It includes unacknowledged ones, which `count` lacks.
   std::optional<uint64_t> kept{};
-  std::string undo{};  // the command that brings those back, or ""
+  std::optional<Undo> undo{};  // brings those back
   uint64_t unacked = 0;  // the deliveries that have ended with a deleted queue
 };
 

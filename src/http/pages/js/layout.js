@@ -1,5 +1,5 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
-import { log_out_everywhere, may, reach, session, take_undone, vhost_header } from './api.js';
+import { changes, log_out_everywhere, may, reach, session, take_undone, vhost_header } from './api.js';
 import { Dialogs, ask, failed } from './dialog.js';
 import { clock, failures_in, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
@@ -127,7 +127,8 @@ function SearchBox() {
   useEffect(() => set_text(shown), [shown]);
   const submit = (event) => {
     event.preventDefault();
-    if (text.trim()) location.hash = search_link(text.trim());
+    if (location.hash === search_link(text.trim())) changes.write(changes.read() + 1);   // The same search is made again.
+    else if (text.trim()) location.hash = search_link(text.trim());
   };
   return html`<form class="search" role="search" onSubmit=${submit}><${Icon} name="search" /><input type="search" aria-label="Find a message" placeholder="Find a message by id, body or error"
     value=${text} onInput=${(e) => set_text(e.target.value)} spellcheck=${false} autocomplete="off" autocapitalize="off" /></form>`;

@@ -5,15 +5,18 @@ import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
 import { Empty, LeftOut, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
-import { link, route } from '../js/route.js';
+import { link, route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { Causes, causes_path } from './causes.js';
 import { filter_of } from './message_filter.js';
 import { MessageList } from './message_list.js';
-import { Redrives } from './redrive.js';
+import { RedriveProgress, Redrives } from './redrive.js';
 
 const TITLES = { unacked: 'Running jobs', planned: 'Planned jobs', any: 'Search', ready: 'Search' };
 const NO_FAILURES = 'No failed message waits for a retry, no dead letters are stored, and the trash is empty.';
+
+// A link, such as that of a finding, names its vhost. The choice in the top bar is newer, so the list follows that.
+scope.watch(() => { if (route.read().search.vhost) search_for({ vhost: '', cursor: '', page: '' }, true); });
 
 /** These counters include the drops that the trash does not take, which have no cause to be counted by. */
 function Dropped({ vhost }) {
@@ -53,6 +56,7 @@ export function Failures() {
   return html`
     <${Title} note=${note}>${is_search ? TITLES[filter.state] : 'Failures'}<//>
     ${!is_search && html`<${Tabs} tabs=${[['', 'Causes'], ['messages', 'Messages'], ['redrives', 'Redrives']]} now=${tab} at=${(key) => link(['failures'], { tab: key })} />`}
+    ${tab !== 'redrives' && html`<${RedriveProgress} vhost=${vhost} />`}
     ${tab === '' && html`<${AllCauses} vhost=${vhost} />`}
     ${tab === 'messages' && html`<${MessageList} vhost=${vhost} with_causes=${!is_search && Boolean(filter.cause || filter.queue || filter.stored_in)} empty=${NO_FAILURES} />`}
     ${tab === 'redrives' && html`<${Redrives} />`}`;

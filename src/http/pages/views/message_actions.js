@@ -1,12 +1,13 @@
 // What one may do with the messages that match a filter. Nothing happens before a dry run has said what follows.
-import { get, path, post, query } from '../js/api.js';
-import { Form, ask, done, failed, save_file } from '../js/dialog.js';
-import { bytes, count, many, visible } from '../js/format.js';
+import { get, path, query } from '../js/api.js';
+import { Change, to_post } from '../js/change.js';
+import { Form, ask, failed, save_file } from '../js/dialog.js';
+import { bytes, many } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
-import { Name } from '../js/parts.js';
+import { vhosts } from '../js/live.js';
 import { FAILED, failed_states, sum_of } from './message_filter.js';
-import { DryRun, Redrive, useDryRun } from './redrive.js';
+import { Redrive, counted_in, with_count } from './redrive.js';
 
 /** The browser holds an export until it is complete, so it has a limit. */
 const EXPORT_BYTES_MAX = 512 * 1024 * 1024;
@@ -15,10 +16,10 @@ const EXPORT_BYTES_MAX = 512 * 1024 * 1024;
 export const messages_path = (vhost, parameters) => query(vhost ? path`messages/${vhost}` : 'messages', parameters);
 
 const ACTIONS = {
-  retry: { verb: 'Retry', past: 'sent back for another attempt' },
-  postpone: { verb: 'Postpone', past: 'postponed', only_waiting: true },
-  'dead-letter': { verb: 'Dead-letter', past: 'dead-lettered', only_waiting: true },
-  drop: { verb: 'Erase', past: 'erased', danger: true },
+  retry: { verb: 'Retry' },
+  postpone: { verb: 'Postpone', only_waiting: true },
+  'dead-letter': { verb: 'Dead-letter', only_waiting: true },
+  drop: { verb: 'Erase', danger: true },
 };
 
 /** Messages in these states return only by a redrive. */
@@ -30,57 +31,42 @@ const named_states = (filter, matched, states = NOT_FAILED) => states.filter((st
 
 function verb_of(action, matched) {
   if (action !== 'retry' || sum_of(matched, FAILED) > 0) return ACTIONS[action].verb;
-  return matched.discarded > 0 ? 'Restore' : 'Send';
+  return matched.discarded > 0 ? 'Restore' : 'Run now';
 }
 
-/** An action covers one vhost, so with all vhosts shown it runs in each that may have matches. */
-async function vhosts_of(vhost, states, signal) {
-  if (!vhost && states.some((state) => NOT_FAILED.includes(state))) return (await get('vhosts', { signal })).map((row) => row.name);
-  return vhost ? [vhost] : [...new Set((await get('failures', { signal })).causes.map((row) => row.vhost))];
+/** An action covers one vhost, so with all vhosts shown it runs in each that has matches. */
+async function vhosts_of(vhost, filter) {
+  if (vhost) return [vhost];
+  const own = vhosts.read().filter((v) => v.has_permissions).map((v) => v.name);
+  if (own.length < 2) return own;
+  const failing = filter.state.some((state) => NOT_FAILED.includes(state)) ? null : (await get('failures')).causes.map((row) => row.vhost);
+  const names = [];
+  for (const name of own.filter((one) => failing?.includes(one) ?? true)) {
+    if (sum_of((await get(messages_path(name, { ...filter, limit: 0 }), { patience_ms: 0 })).matched) > 0) names.push(name);
+  }
+  return names;
 }
 
-function Action({ close, action, vhost, filter, matched }) {
-  const [verb, { danger }] = [verb_of(action, matched), ACTIONS[action]];
+/** An action names the states that the list has shown, and the trash only if it has matches there. */
+function taken_of(filter, matched) {
+  const state = failed_states(filter).filter((one) => one !== 'dropped' || matched.dropped > 0).concat(named_states(filter, matched));
+  return { ...filter, state: state.join() === 'dropped' ? ['dropped_only'] : state };   // Alone, that state is the whole trash.
+}
+
+function Action({ action, names, filter, matched }) {
+  const verb = verb_of(action, matched);
   const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
   const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
-  // The dry run and the action name the same states, and the trash only if the list has shown that it matches.
-  const taken = { ...filter, state: failed_states(filter).filter((state) => state !== 'dropped' || matched.dropped > 0).concat(named_states(filter, matched)) };
-  if (taken.state.join() === 'dropped') taken.state = ['dropped_only'];   // Alone, that state is the whole trash.
-  const options = action === 'postpone' ? { delay: v.delay } : action !== 'retry' ? {}
-    : { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh };
-  const route_in = (name) => path`messages/${name}/${action}`;
-  const dry = useDryRun(options, async (signal) => {
-    const answers = [];
-    for (const name of await vhosts_of(vhost, taken.state, signal)) {
-      try {
-        answers.push({ vhost: name, ...await post(route_in(name), { filter: taken, ...options, dry_run: true }, { signal }) });
-      } catch (error) {
-        if (vhost || error.status !== 403) throw error;   // The list of vhosts may have some that the user cannot enter.
-      }
-    }
-    return answers.filter((a) => answers.length === 1 || sum_of(a.matched) + a.problems.length > 0);   // A summary says why none is taken.
-  });
-  const n = (dry.data ?? []).reduce((sum, a) => sum + sum_of(a.matched), 0);
-  async function send() {
-    const answers = [];
-    for (const counted of dry.data) {   // A refusal in one vhost must not hide what was done in the others.
-      answers.push(await post(route_in(counted.vhost), { filter: { ...taken, failed_before: counted.at }, ...options })
-        .catch((error) => ({ affected: 0, redrives: [], problems: [error.message] })));
-    }
-    return answers;
-  }
+  const options = { postpone: { delay: v.delay }, retry: { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh } }[action];
   return html`
-    <${Form} close=${close} action=${n > 0 ? `${verb} ${many(n, 'message')}` : verb} danger=${danger} send=${send} ready=${dry.ready && n > 0}>
-      <${DryRun} dry=${dry}>${(answers) => (answers.length === 0 ? html`<p>No message matches.</p>` : answers.map((a) => html`
-        <p key=${a.vhost}>${answers.length > 1 && html`<b>Vhost <${Name}>${a.vhost}<//>: </b>`}${a.summary}</p>
-        ${a.problems.map((text) => html`<p key=${text} class="caution">${visible(text)}</p>`)}`))}<//>
-      ${ACTIONS[action].only_waiting && is_mixed && html`<p class="quiet">This takes only waiting messages. The others stay as they are.</p>`}
+    <${Change} live action=${with_count(verb)} danger=${ACTIONS[action].danger} ready=${counted_in}
+      request=${() => names.map((name) => to_post(path`messages/${name}/${action}`, { filter, ...options }))}>
       ${action === 'retry' && html`
         <${Text} label="Rate" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
-          hint="Messages per second, or such as 100/m. A limit spares a service that has only just recovered.${dry.data?.length > 1 ? ' It applies to each vhost.' : ''}" />
-        ${verb !== 'Send' && html`<${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
+          hint="Messages per second, or such as 100/m. A limit spares a service that has only just recovered.${names.length > 1 ? ' It applies to each vhost.' : ''}" />
+        ${verb === 'Retry' && html`<${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
           value=${v.fresh} onChange=${(fresh) => change({ fresh })} />`}`}
-      ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h." required value=${v.delay} onChange=${(delay) => change({ delay })} />`}
+      ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h, counted from now." required value=${v.delay} onChange=${(delay) => change({ delay })} />`}
     <//>`;
 }
 
@@ -114,28 +100,17 @@ function Export({ close, vhost, filter, matched }) {
     <//>`;
 }
 
-/**
- * The buttons for the messages that match `filter`, of which `matched` has the counts. `what` names them in a dialog's title.
- * `changed` gets the ids of the redrives that an action has started.
- */
-export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, what, changed }) {
-  const given = { vhost, filter, matched };
+/** The buttons for the messages that match `filter`, of which `matched` has the counts. `what` names them in a dialog's title. */
+export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, what }) {
   async function act(action) {
-    const verb = verb_of(action, matched);
-    const past = { Send: 'sent', Restore: 'restored' }[verb] ?? ACTIONS[action].past;
-    const answers = await ask(`${verb} ${what}`, (close) => html`<${Action} close=${close} action=${action} ...${given} />`);
-    if (!answers) return;
-    const [affected, refused] = ['affected', 'failed'].map((key) => answers.reduce((sum, a) => sum + (a[key] ?? 0), 0));
-    const [redrives, problems] = ['redrives', 'problems'].map((key) => answers.flatMap((a) => a[key]));
-    if (affected > 0 || problems.length === 0) done(`${many(affected, 'message')} ${past}.`);
-    if (refused > 0 || problems.length > 0) failed(`${refused > 0 ? count(refused) : 'Some were'} not ${past}: ${problems.join('; ')}`);
-    changed(redrives);
+    const [here, taken] = [location.hash, taken_of(filter, matched)];
+    const names = await vhosts_of(vhost, taken).catch((error) => failed(error.message));
+    if (!names || here !== location.hash) return;
+    if (names.length === 0) failed('No message matches any more.');
+    else await ask(`${verb_of(action, matched)}: ${what}`, html`<${Action} action=${action} names=${names} filter=${taken} matched=${matched} />`);
   }
   const movable = GIVEN_UP.filter((state) => matched[state] > 0);
-  async function move() {
-    const id = await ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', (close) => html`<${Redrive} close=${close} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);
-    if (id) changed([id]);
-  }
+  const move = () => ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', html`<${Redrive} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);
   const states_for = (action) => (ACTIONS[action].only_waiting ? ['waiting', ...named_states(filter, matched, ['planned'])] : [...FAILED, ...named_states(filter, matched)]);
   const button = (action, kind = '') => sum_of(matched, states_for(action)) > 0
     && html`<button class=${kind} onClick=${() => act(action)}>${verb_of(action, matched)} …</button>`;
@@ -144,7 +119,7 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
       ${button('retry', 'primary')}${button('postpone')}${button('dead-letter')}
       ${movable.length > 0 && html`<button onClick=${move} title="Send dead or dropped messages to another queue, or only some of them back">Move to …</button>`}
       ${button('drop', 'danger')}
-      <button onClick=${() => ask(`Export ${what}`, (close) => html`<${Export} close=${close} ...${given} />`)}>Export …</button>
+      <button onClick=${() => ask(`Export ${what}`, (close) => html`<${Export} close=${close} vhost=${vhost} filter=${filter} matched=${matched} />`)}>Export …</button>
     </div>`;
 }
 

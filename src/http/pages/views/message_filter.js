@@ -1,4 +1,5 @@
 // The one filter of messages. Its keys are the API's, and so are those in the address.
+import { changes } from '../js/api.js';
 import { clock, local_ms, visible } from '../js/format.js';
 import { Choice, Text } from '../js/form.js';
 import { html, useEffect, useState } from '../js/lib.js';
@@ -71,7 +72,8 @@ export function Condition({ value = '', options, onChange, is_time, ...more }) {
   const pressed = (event) => {
     if (event.key !== 'Enter') return;
     event.preventDefault();   // It must not send a form whose dry run had another filter.
-    apply(event);
+    if (event.target.value === given) changes.write(changes.read() + 1);   // The same search is made again.
+    else apply(event);
   };
   return html`<${Text} ...${more} value=${text} onChange=${set_text} onBlur=${apply} onKeyDown=${pressed} />`;
 }

@@ -1,4 +1,5 @@
 // The one list of messages, for the failures, a search and the tabs of a queue: causes, filter, counts, actions and pages.
+import { changes } from '../js/api.js';
 import { count, many } from '../js/format.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -9,7 +10,7 @@ import { Causes, causes_path } from './causes.js';
 import { Actions, ActionsOn, messages_path } from './message_actions.js';
 import { FAILED, Filter, filter_of, sum_of } from './message_filter.js';
 import { MessageTable } from './message_table.js';
-import { RedriveProgress } from './redrive.js';
+import { Removals } from './undo.js';
 
 /** A search reads messages from the disk, so it is not repeated unasked, and it takes as long as it needs. */
 export const ONCE = { every: false, patience_ms: 0 };
@@ -47,7 +48,7 @@ function Counts({ matched }) {
  * if there are none although the address sets no condition. `children` stand between the causes and the filter. `known` has the
  * counts without a filter, which spares the broker reading every message.
  */
-export function MessageList({ vhost, fixed, with_causes = true, empty, group_by, changed, known, children }) {
+export function MessageList({ vhost, fixed, with_causes = true, empty, group_by, known, children }) {
   const { search } = useStore(route);
   const own = filter_of(search);
   // A queue that the user names may be the one that holds the messages. The actions get the same filter as the list.
@@ -66,8 +67,8 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const causes_at = with_causes || has_waiting ? causes_path(vhost, filter) : null;
   const causes = useLive(causes_at);
   const [picked, pick] = useState(new Set());
-  const [redrives, set_redrives] = useState([]);
-  useEffect(() => { pick(new Set()); cancel(null); }, [target]);
+  const changed = useStore(changes);
+  useEffect(() => { pick(new Set()); cancel(null); }, [target, changed]);
 
   const page = search.cursor ? Math.max(2, Number(search.page) || 2) : 1;
   if (trail.of !== first_page) trail = { of: first_page, cursors: [] };
@@ -76,9 +77,8 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
     search_for({ cursor, page: to > 1 ? to : '' });
     document.querySelector('.message-list').scrollIntoView();
   };
-  const change = (changes) => search_for({ ...changes, cursor: '', page: '' }, true);
-  const again = () => { cancel(null); live.again(); counts.again(); causes.again(); };
-  const after_action = (started = []) => { pick(new Set()); set_redrives((old) => [...old, ...started]); again(); changed?.(); };
+  const change = (conditions) => search_for({ ...conditions, cursor: '', page: '' }, true);
+  const again = () => changes.write(changed + 1);
 
   const busy = !stopped && (live.busy || counts.busy);
   const error = !busy && !stopped && (live.error ?? (search.cursor && counts.error));
@@ -90,7 +90,6 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   for (const id of [own.cause ?? []].flat()) {
     names[id] ??= causes.data?.causes.find((c) => c.id === id)?.cause ?? data?.items.find((m) => m.cause_id === id)?.cause;
   }
-  const progress = html`<${RedriveProgress} ids=${redrives} ended=${after_action} />`;
   const is_past_end = matched && search.cursor && data.items.length === 0 && !data.next;
   useEffect(() => { if (is_past_end) change({}); }, [is_past_end]);
   const is_empty = matched && !any && !is_filtered && data.problems.length === 0;
@@ -98,12 +97,12 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
   const due = has_waiting && html`<${DueNote} rows=${causes.data?.causes} filter=${filter} vhost=${vhost} />`;
   const hidden = matched && filter.state === FAILED && html`<${HiddenNote} vhost=${vhost} filter=${filter} search=${search} />`;
   if (is_empty) {
-    return html`${progress}${due}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>${hidden}`;
+    return html`${due}<${Empty}>${empty} <button class="plain" onClick=${again}>Refresh</button><//>${hidden}`;
   }
   return html`
-    ${progress}
     ${with_causes && causes.data && causes.path === causes_at && html`<${Causes} rows=${causes.data.causes} filter=${filter} />`}
     ${due}${children}
+    ${[filter.state].flat().includes('discarded') && html`<${Removals} vhost=${vhost} queue=${filter.queue ?? filter.in_queue} />`}
     <section class="message-list" aria-label="Matching messages">
       <${Filter} values=${own} change=${change} hidden=${Object.keys(fixed ?? {})} state=${filter.state} names=${names} />
       <${Problem} error=${error} again=${error?.status !== 400 && again} />
@@ -116,8 +115,8 @@ export function MessageList({ vhost, fixed, with_causes = true, empty, group_by,
             : html`${(any || !data.hidden) && html`<${Counts} matched=${matched} />`} <span class="quiet">at <${Time} at=${live.at} /> <button class="plain" onClick=${again}>Refresh</button></span>`)}
         </p>
         ${any && (selection.length
-          ? html`<${ActionsOn} messages=${selection} what="the selection" changed=${after_action} />`
-          : html`<${Actions} vhost=${vhost} filter=${filter} matched=${matched} what="all that match" changed=${after_action} />`)}
+          ? html`<${ActionsOn} messages=${selection} what="the selection" />`
+          : html`<${Actions} vhost=${vhost} filter=${filter} matched=${matched} what="all that match" />`)}
       </div>
       ${matched && !any && html`<${Empty}>No message${data.hidden > 0 && ' that you may read'} matches${vhost && html` in vhost <${Name}>${vhost}<//>`}.
         ${own.text && ' A search heeds upper and lower case, and takes a number as a whole. Acknowledged messages are gone.'}

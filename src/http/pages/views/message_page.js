@@ -1,7 +1,7 @@
 // One message at its own address: where it is, why it failed, what was tried, and what it says.
 import { count, duration, many, visible } from '../js/format.js';
 import { Title, search_link } from '../js/layout.js';
-import { html, useState } from '../js/lib.js';
+import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Ago, Countdown, Empty, ExchangeLink, Facts, LeftOut, Loaded, Name, Panel, QueueLink, Time } from '../js/parts.js';
 import { link, route } from '../js/route.js';
@@ -10,7 +10,6 @@ import { REASONS } from './message_filter.js';
 import { ONCE } from './message_list.js';
 import { Holder, State, error_line, message_name } from './message_table.js';
 import { Details } from './message.js';
-import { RedriveProgress } from './redrive.js';
 
 const PAYLOAD_BYTES = 100000;
 
@@ -77,15 +76,12 @@ function Found({ m }) {
 
 export function MessagePage({ of: [vhost, id] }) {
   const live = useLive(messages_path(vhost, { id, limit: 1, payload_bytes: PAYLOAD_BYTES }), ONCE);
-  const [redrives, set_redrives] = useState([]);
   const m = live.data?.items[0];
   const { find } = route.read().search;
-  const changed = (started = []) => { set_redrives([...redrives, ...started]); live.again(); };
   return html`
     <${Title} note=${m && html`<${State} m=${m} /> in <${Name}>${m.queue}<//>${m.failed_at && html`, ${m.state === 'discarded' ? 'since' : 'failed'} <${Ago} at=${m.failed_at} />`}`}
-      tools=${m && html`<${ActionsOn} messages=${[m]} what="this message" changed=${changed} />`}>
+      tools=${m && html`<${ActionsOn} messages=${[m]} what="this message" />`}>
       <${Name}>${m ? message_name(m) : 'Message'}<//><//>
-    <${RedriveProgress} ids=${redrives} ended=${changed} />
     <${Loaded} live=${live}>${({ problems }) => (m ? html`<${Found} m=${m} />` : problems.length > 0 ? html`<${LeftOut} of=${live.data} />` : html`
       <${Empty}>This message is no longer here. It was acknowledged, deleted, or moved to a queue or the trash.
         ${find && html` <a href=${search_link(find)}>Search for <${Name}>${String(find)}<//></a>`}<//>`)}<//>`;

@@ -11,7 +11,7 @@ const given_id = (m) => m.properties?.message_id || m.properties?.correlation_id
 export const message_name = (m) => value_text(m.task || given_id(m) || `Message ${m.offset ?? m.id}`);
 
 /** The line that says what went wrong. Of a stack trace, that is its exception. */
-export const error_line = (m) => (m.last_error?.trim().includes('\n') ? m.attempts?.findLast((a) => a.error)?.error : m.last_error) ?? m.cause;
+export const error_line = (m) => m.error_line ?? m.cause;
 
 export const State = ({ m }) => html`<span class="state ${m.halted ? 'halted' : m.state}">${m.halted ? 'halted' : m.state}</span>`;
 
@@ -52,7 +52,7 @@ const Where = ({ m, vhost, fixed }) => html`
   <div class="where"><div><${State} m=${m} />${!fixed.queue && html` <span class="quiet">in</span> <${Name}>${m.queue}<//>`}
     ${!vhost && m.vhost !== '/' && html` <span class="quiet">in vhost <${Name}>${m.vhost}<//></span>`}</div>
     <div class="below">${m.stored_in !== m.queue && !fixed.stored_in && html`stored in <${Name}>${m.stored_in}<//>`}
-      ${m.snoozed && m.due_at && 'snoozed, '}${m.due_at && html`due <${Countdown} at=${m.due_at} />`}${m.holder && html`held by <${Holder} of=${m.holder} />`}</div></div>`;
+      ${m.snoozed && m.due_at && 'snoozed, '}${m.due_at && html`due <${Countdown} at=${m.due_at} />${m.state === 'planned' && html`, at <${Time} at=${m.due_at} />`}`}${m.holder && html`held by <${Holder} of=${m.holder} />`}</div></div>`;
 
 /** Returns the latest thing that happened to a message, and its time. */
 const last_event = (m) => Object.entries({ Delivered: m.delivered_at, [m.snoozed ? 'Snoozed' : 'Failed']: m.failed_at, Arrived: m.stored_at ?? m.published_at }).find(([, at]) => at);

@@ -1,7 +1,7 @@
 // One queue: what it holds, what waits and when it comes due, and everything one may do with it.
 import { may, path, query } from '../js/api.js';
 import { confirm_change, to_delete } from '../js/change.js';
-import { ask, done } from '../js/dialog.js';
+import { ask } from '../js/dialog.js';
 import { bytes, count, duration, failures_in, many, rate, ready_in } from '../js/format.js';
 import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
@@ -26,7 +26,7 @@ import { QueueMessages, QueueUnacked } from './queue_messages.js';
 import { QueueRetry, RuleLink } from './queue_retry.js';
 import { Due, QueuePlanned, QueueWaiting } from './queue_waiting.js';
 import { RateCharts, useRange } from './rates.js';
-import { Redrive, RedriveFrom } from './redrive.js';
+import { Redrive, RedriveFrom, RedriveProgress } from './redrive.js';
 import { NEWEST, StreamMessages } from '../streams/browse.js';
 import { Feed, Retention, StreamFigures, StreamReaders, trim } from '../streams/stream.js';
 
@@ -139,28 +139,26 @@ export function Queue({ of: [vhost, name] }) {
   const group_by = flow.data?.effective.group_by ?? flow.data?.effective.breaker_by ?? '';
   const failures = useLive(own ? causes_path(vhost, { queue: name }) : null).data;
   const stored = useLive(own ? causes_path(vhost, { stored_in: name }) : null).data?.dead;
-  const changed = () => { live.again(); flow.again(); };
 
   const publish = () => ask(`Publish to ${name}`, html`<${Publish} vhost=${vhost} queue=${name} />`)
     .then((answers) => answers && stream && search.tab === 'messages' && search_for({ from: NEWEST }));
-  const follow = (what) => (id) => { if (id) { done(`The ${what} has started. Its progress is shown under Failures.`); go(['failures'], { tab: 'redrives' }); } };
-  const move = () => ask(`Move messages from ${name}`, (close) => html`<${Redrive} close=${close} vhost=${vhost} queue=${name} />`).then(follow('move'));
-  const replay = (start) => ask(`Replay ${name}`, (close) => html`<${RedriveFrom} close=${close} vhost=${vhost} queue=${name} replay=${start} />`).then(follow('replay'));
+  const move = () => ask(`Move messages from ${name}`, html`<${Redrive} vhost=${vhost} queue=${name} />`);
+  const replay = (start) => ask(`Replay ${name}`, html`<${RedriveFrom} vhost=${vhost} queue=${name} replay=${start} />`);
   const purge = () => confirm_change(`Purge the queue ${name}?`, 'Purge', to_delete(`${here}/contents`));
   const remove = () => confirm_change(`Delete the ${stream ? 'stream' : 'queue'} ${name}?`, 'Delete', to_delete(here)).then((answers) => answers && go(['queues']));
   const bind = () => ask(`Bind ${name}`, html`<${Bind} vhost=${vhost} to=${name} />`);
   const tools = q && html`
     ${own && html`<button onClick=${publish}>Publish …</button>`}
     ${stream ? html`<button onClick=${() => replay({})}>Replay …</button><button class="danger" onClick=${() => trim(q)}>Trim …</button>` : html`
-      ${own && !q.exclusive && may().policymaker && html`<button onClick=${() => protect(q).then(changed)}>Protect …</button>`}
+      ${own && !q.exclusive && may().policymaker && html`<button onClick=${() => protect(q)}>Protect …</button>`}
       ${own && html`<button onClick=${move}>Move …</button>`}
-      ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q, changed)}>Pause …</button>`}
+      ${own && q.state !== 'paused' && html`<button onClick=${() => pause(q)}>Pause …</button>`}
       <button class="danger" onClick=${purge}>Purge …</button>`}
     ${!is_holding(q) && html`<button class="danger" onClick=${remove}>Delete …</button>`}`;
   const has_trash = q?.trash_messages > 0 || q?.retry_stats?.trash_lost > 0 || search.tab === 'trash';
-  const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} changed=${changed} />`;
+  const trash = html`<${QueueTrash} vhost=${vhost} name=${name} q=${q} />`;
   const has_discarded = q?.discarded_messages > 0 || search.tab === 'discarded';
-  const discarded = html`<${QueueDiscarded} vhost=${vhost} name=${name} changed=${changed} />`;
+  const discarded = html`<${QueueDiscarded} vhost=${vhost} name=${name} />`;
   const ready = q && ready_in(q, stored);
   const of_type = stream ? [['messages', 'Messages'], ['readers', 'Readers']] : own && [['messages', 'Ready', ready], ['unacked', 'Unacked', q.messages_unacknowledged],
     ...(can_have_waiting(q) || search.tab === 'waiting' ? [['waiting', 'Waiting', q.messages_waiting]] : []),
@@ -175,18 +173,19 @@ export function Queue({ of: [vhost, name] }) {
     <${Title} note=${`${stream ? 'stream' : 'queue'} in vhost ${vhost}`} tools=${tools}><${Name}>${name}<//><//>
     <${Loaded} live=${live} missing=${html`This queue does not exist. <a href="#/queues">All queues</a> · <a href=${link(['failures'], { vhost, queue: name, state: ['dropped', 'discarded'] })}>Its trash</a>`}>
       ${() => (q.internal ? html`<${Companion} q=${q} vhost=${vhost} />${has_trash ? trash : has_discarded && discarded}` : html`
-      ${!stream && html`<${Held} q=${q} failures=${failures} flow=${flow} changed=${changed} />`}
+      ${!stream && html`<${Held} q=${q} failures=${failures} flow=${flow} />`}
+      <${RedriveProgress} vhost=${vhost} queue=${name} />
       <${Tabs} tabs=${tabs} now=${tab} at=${(key) => link(['queues', vhost, name], { tab: key })} />
       ${tab === '' && html`<${Now} q=${q} live=${live} range=${range} vhost=${vhost} name=${name} failures=${failures} stored=${stored} />`}
-      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${group_by} halted=${q.messages_halted} planned=${q.messages_planned} changed=${changed} />`}
-      ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${group_by} changed=${changed} />`}
-      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
-      ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} changed=${changed} />`}
+      ${tab === 'waiting' && html`<${QueueWaiting} vhost=${vhost} name=${name} retries=${q.retry_enabled} group_by=${group_by} halted=${q.messages_halted} planned=${q.messages_planned} />`}
+      ${tab === 'planned' && html`<${QueuePlanned} vhost=${vhost} name=${name} group_by=${group_by} />`}
+      ${tab === 'retry' && html`<${QueueRetry} vhost=${vhost} name=${name} q=${q} />`}
+      ${tab === 'flow' && html`<${QueueFlow} q=${q} flow=${flow} />`}
       ${tab === 'groups' && html`<${QueueGroups} vhost=${vhost} name=${name} flow=${flow.data} planned=${q.messages_planned} />`}
-      ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} q=${q} ready=${ready} view=${search.view} group_by=${group_by} changed=${changed} />`)}
-      ${tab === 'unacked' && html`<${QueueUnacked} q=${q} group_by=${group_by} changed=${changed} />`}
+      ${tab === 'messages' && (stream ? html`<${StreamMessages} q=${q} replay=${replay} />` : html`<${QueueMessages} q=${q} ready=${ready} view=${search.view} group_by=${group_by} />`)}
+      ${tab === 'unacked' && html`<${QueueUnacked} q=${q} group_by=${group_by} />`}
       ${tab === 'readers' && html`<${StreamReaders} q=${q} />`}
-      ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} changed=${changed} />`}
+      ${tab === 'dead' && html`<${QueueDead} vhost=${vhost} name=${name} q=${q} />`}
       ${tab === 'trash' && trash}
       ${tab === 'discarded' && discarded}
       ${tab === 'consumers' && ((q.consumer_details ?? []).length === 0

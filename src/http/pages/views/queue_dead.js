@@ -1,7 +1,6 @@
 // The dead letters of a queue, both ways: those that it gave up (and where they are now), and those that it holds. Those
 // that no queue took are in its trash.
-import { del, get, path, query } from '../js/api.js';
-import { attempt } from '../js/dialog.js';
+import { path } from '../js/api.js';
 import { count, many, visible } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -9,8 +8,7 @@ import { ExchangeLink, Loaded, Name, QueueLink, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { causes_path } from './causes.js';
-import { messages_path } from './message_actions.js';
-import { REASONS, sum_of } from './message_filter.js';
+import { REASONS } from './message_filter.js';
 import { MessageList } from './message_list.js';
 
 /** {exchange, key} that a queue's dead letters go to; null: they are dropped. */
@@ -57,7 +55,7 @@ function Way({ vhost, q, causes }) {
     ${(loss || dropped) && html`<p class="caution lead">${loss} ${dropped && `Dropped or lost since the broker started: ${dropped}.`}</p>`}`;
 }
 
-export function QueueDead({ vhost, name, q, changed }) {
+export function QueueDead({ vhost, name, q }) {
   const { search } = useStore(route);
   const died = useLive(causes_path(vhost, { queue: name }), { every: false });
   const held = useLive(causes_path(vhost, { stored_in: name }), { every: false });
@@ -67,38 +65,20 @@ export function QueueDead({ vhost, name, q, changed }) {
       ${held.data.dead > 0 && died.data.dead > 0 && html`<${Tabs} label="Which dead letters" tabs=${[['died', 'Died in this queue'], ['held', 'Stored in this queue']]} now=${view}
         at=${(key) => link(['queues', vhost, name], { tab: 'dead', view: key })} />`}
       ${view === 'held' ? html`<p class="quiet lead">These dead letters are stored in this queue.</p>` : html`<${Way} vhost=${vhost} q=${q} causes=${died.data.causes} />`}
-      <${MessageList} key=${view} vhost=${vhost} fixed=${{ [view === 'held' ? 'stored_in' : 'queue']: name, state: 'dead' }} changed=${changed}
+      <${MessageList} key=${view} vhost=${vhost} fixed=${{ [view === 'held' ? 'stored_in' : 'queue']: name, state: 'dead' }}
         empty=${html`${view === 'held' ? 'This queue holds no dead letters.' : 'No dead letters of this queue are stored.'} ${q.messages_ready > 0
           && html`<a href=${link(['failures'], { stored_in: name, vhost, state: 'any' })}>Show all its messages</a>`}`} />`;
   }}<//>`}<//>`;
 }
 
-export const QueueTrash = ({ vhost, name, q, changed }) => html`
+export const QueueTrash = ({ vhost, name, q }) => html`
   <p class="quiet lead">The trash has the messages that the broker gave up on and no queue took. It keeps them for a limited time, and the oldest go when it is full.
     ${!q.internal && html` <a href=${link(['queues', vhost, name], { tab: 'dead' })}>See where dead letters go.</a>`}</p>
   ${q.retry_stats?.trash_lost > 0 && html`<p class="caution lead">Since the broker started, ${many(q.retry_stats.trash_lost, 'message was', 'messages were')} lost that the trash could not keep.
     ${' '}The settings trash_max_bytes, trash_max_disk_percent and trash_max_age_ms bound it.</p>`}
-  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'dropped' }} changed=${changed} empty="The trash of this queue is empty." />`;
+  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'dropped' }} empty="The trash of this queue is empty." />`;
 
-export const QueueDiscarded = ({ vhost, name, changed }) => html`
+export const QueueDiscarded = ({ vhost, name }) => html`
   <p class="quiet lead">These messages were purged, deleted with the queue, rejected for good, or removed by its TTL or length limit.
     ${' '}The trash keeps them for a limited time, and they are the first to go when it is full.</p>
-  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'discarded' }} with_causes=${false} changed=${changed} empty="The trash has no discarded messages of this queue." />`;
-
-/** Returns a sentence for the question before a vhost is deleted, or "". */
-export async function trash_warning(vhost) {
-  const found = await get(messages_path(vhost, { state: 'dropped', limit: 0 })).catch(() => null);
-  if (!found || found.problems.length > 0) return ' Messages in the trash will be lost too.';
-  const n = sum_of(found.matched);
-  return n > 0 ? ` ${many(n, 'message')} in the trash will be lost too.` : '';
-}
-
-/** Says what a purge or a deletion does to the messages of `q`. */
-export const fate_in = (q) => (q.keeps_jobs ? 'will go to the trash, as far as it has room' : 'will be lost');
-
-/** Only the trash of a durable queue or exchange outlives it. */
-export const trash_fate = (of) => (of.durable ? '' : ' Its trash will be lost too.');
-
-/** Purges or deletes what is at `target`, and says `what` was done and how to undo it. */
-export const remove_messages = (target, what) => attempt(() => del(query(target, { count: true })),
-  (answer) => (answer?.kept > 0 ? `${what} The trash keeps ${many(answer.kept, 'message')}, and the timeline shows how to undo this.` : what));
+  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'discarded' }} with_causes=${false} empty="The trash has no discarded messages of this queue." />`;

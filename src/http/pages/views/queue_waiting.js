@@ -42,8 +42,8 @@ export function Due({ vhost, name }) {
 export const QueuePlanned = ({ vhost, name, ...more }) => html`
   <${MessageList} ...${more} vhost=${vhost} fixed=${{ queue: name, state: 'planned' }} with_causes=${false} empty="No messages are planned for later." />`;
 
-export const QueueWaiting = ({ vhost, name, retries, group_by, halted, planned, changed }) => html`
-  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'waiting' }} group_by=${group_by} changed=${changed}
+export const QueueWaiting = ({ vhost, name, retries, group_by, halted, planned }) => html`
+  <${MessageList} vhost=${vhost} fixed=${{ queue: name, state: 'waiting' }} group_by=${group_by}
     empty="No messages are waiting. ${retries ? 'A message that a consumer rejects with requeue waits here until its retry is due.' : 'Retries are off for this queue.'}">
     ${!retries && html`<p>Retries are off for this queue. These messages were rejected earlier and still come back at their due time.</p>`}
     ${!planned && html`<${Due} vhost=${vhost} name=${name} />`}
