@@ -13,7 +13,7 @@ from typing import Any
 
 from clients import Client, Messages, publisher, with_client
 from cluster_rig import Cluster
-from harness import CTL, PROGRAM, check, free_port, parameter, until
+from harness import CTL, PROGRAM, Http, check, free_port, parameter, until
 from servers import DEADLINE_S, Node
 from steps import LONG_TIMEOUT_MS, under_load, wait_for_confirms
 
@@ -197,6 +197,19 @@ def a_follower_that_imports_an_administrator_is_the_way_back_in(cluster: Cluster
                     "guest"], check=True, timeout=DEADLINE_S)
     cluster.wait_until_in_sync()
     messages.verify(second)
+
+
+def a_hand_over_is_tried_out_and_then_confirmed(cluster: Cluster) -> None:
+    cluster.form(size=2)
+    leader, epoch = cluster.leader(), cluster.epoch()
+    target, = cluster.others(leader)
+    http, body = Http(target.http, host=target.host), {"node": target.name}
+    check(http.request("POST", "/api/dry-run/cluster/hand-over", {"node": "nobody"}).status == 404, "an unknown node")
+    tried = http.api("dry-run/cluster/hand-over", body)
+    check(target.name in tried["summary"] and tried["warnings"] and cluster.epoch() == epoch, str(tried))
+    status, done = http.request("POST", "/api/cluster/hand-over", body, {"Tarry-Confirm": tried["token"]})
+    check(status == 200 and f"hands the lead over to {target.name}" in done["summary"], str(done))
+    cluster.leader(among=[target])
 
 
 def each_leader_imports_the_definitions_and_a_bad_file_stops_no_election(cluster: Cluster) -> None:

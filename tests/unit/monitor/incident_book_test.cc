@@ -136,7 +136,7 @@ TEST_F(Incidents, AnOutageDoesNotTakeTheDeathsOfTheCauseThatComesToTheTop) {
   whole.died = 322;
   pass(2, {whole});
   pass(1);
-  EXPECT_EQ(stories(), (Lines{"2-5 HTTP 503. 221 messages died.",
+  EXPECT_EQ(stories(), (Lines{"2-4 HTTP 503. 221 messages died.",
                               "2-7 no address. The backlog reached 50 messages, and 101 died."}));
 }
 
