@@ -149,7 +149,7 @@ def test_a_mistake_never_widens_an_action(shop):
 
 def test_a_redrive_of_two_causes_moves_exactly_those_across_crashes(shop):
     terms = {"state": "dead", "queue": "pay", "cause": [BANK, TIMEOUT]}
-    assert shop.act("retry", filter=terms, rate=30)["affected"] == 29
+    assert shop.act("retry", filter=terms, rate=30)["started"] == 29
     for _ in range(2):
         shop.crash()
     shop.await_redrives()

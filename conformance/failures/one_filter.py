@@ -137,7 +137,7 @@ class World:
 
     def check_action(self, action, terms, dry_run):
         """Returns the jobs that the action takes."""
-        body = {"filter": terms, "dry_run": dry_run} | ({"delay": "2h"} if action == "postpone" else {})
+        body = {"filter": terms, "dry_run": dry_run} | ({"delay": "30d"} if action == "postpone" else {})
         response = self.broker.request("POST", "/api/messages/%2F/" + action, body)
         what = action, body, response.body
         selected = [job for job in self.jobs

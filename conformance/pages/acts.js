@@ -229,7 +229,7 @@ check('what waits is retried now, and dropped', async (world) => {
   await page.locator('.found tbody input[type=checkbox]').first().check();
   await button(page, 'Retry …').click();
   await in_dialog(page, 'Retry 1 message').click();
-  await page.getByText('1 message sent back').waitFor();
+  await page.getByText("Retried 1 message of queue 'mails'").waitFor();
   await until('it is ready', async () => (await queue(api, 'mails')).messages_ready === before.messages_ready + 1);
   await button(page, 'Erase').click();
   await in_dialog(page, 'Erase 3 messages').click();
@@ -263,10 +263,10 @@ check('dead letters are redriven to where they died, and a queue moved to anothe
   await button(page.locator('.list-head'), 'Move').click();
   const dialog = page.locator('dialog');
   await dialog.getByLabel('To', { exact: true }).selectOption('origin');
-  await dialog.getByText(`${before} dead letters will leave failed`).waitFor();
+  await dialog.getByText(`This will move ${before} messages from queue 'failed'`).waitFor();
   await dialog.getByLabel('Message limit').fill('3');
   await in_dialog(page, 'Move 3 messages').click();
-  await page.getByText('The redrive is complete: 3 dead letters have left failed').waitFor();
+  await page.getByText("Moved 3 messages from queue 'failed'").waitFor();
   await visit(page, base, 'failures?tab=redrives');
   await page.locator('tbody tr', { hasText: 'failed' }).first().waitFor();
   await until('they are back', async () => (await queue(api, 'payments')).messages_ready === 3);

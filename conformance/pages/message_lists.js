@@ -50,7 +50,7 @@ check('two causes of one queue are redriven, and no more than the dry run has co
   await fail(broker.url, 'payments', 'HTTP 503 from the bank: Service Unavailable (order 9999)', [DEAD]);
   await until('the late letter', async () => (await matched(api, 'state=dead&error=503')).dead === 41);
   await button(dialog(page), 'Retry 58 messages').click();
-  await page.getByText('The redrive is complete: 58 dead letters have left failed').waitFor();
+  await page.getByText("Retried 58 messages of queue 'payments'").waitFor();
   await counted(page, '1 dead letter');
   equal(await matched(api, 'state=any&stored_in=payments'), { dead: 0, ready: 58, waiting: 34 }, 'messages in payments');
   await show('queues/%2F/failed?tab=dead');
@@ -77,7 +77,7 @@ check('every dead letter is reached, newest first, and a slow redrive is cancell
   await button(dialog(page), 'Retry 73 messages').click();
   await button(page.locator('.progress'), 'Cancel').click();
   await button(dialog(page), 'Cancel the redrive').click();
-  await page.getByText('The redrive was cancelled').waitFor();
+  await page.locator('.progress').getByText('Redrive 1 was cancelled').waitFor();
   equal((await api.call('GET', 'redrives')).map((r) => [r.state, r.rate]), [['cancelled', 0.01]], 'the redrives');
 });
 
@@ -139,7 +139,7 @@ check('one message, a selection and all vhosts are acted on', async ({ page, api
   await fail(broker.url.replace('%2F', 'other'), 'payments', 'the gateway is away', [{}]);
   await show('failures?error=gateway&state=waiting');
   await counted(page, '11 waiting messages');
-  await act(page, 'Retry', /Vhost \/: 10 match, and 10 are on their last attempt/, 11);
+  await act(page, 'Retry', /10 match, and 10 are on their last attempt/, 11);
   equal(await matched(api, 'state=waiting'), { dead: 0, ready: 0, waiting: 27 }, 'what still waits');
 });
 
@@ -173,7 +173,7 @@ for (const size of ['wide', 'narrow']) {
     await looks_right(page, `trash-retry-${size}`);
     await drop(shop, 'late', 1);
     await button(dialog(page), 'Retry 3 messages').click();
-    await page.getByText('3 messages have left the trash of sms').waitFor();
+    await page.getByText("Retried 3 messages of queue 'sms'").waitFor();
     await counted(page, '1 dropped message');
     await until('the retried messages', async () => (await api.call('GET', 'queues/%2F/sms')).messages_ready === 3);
   }, { size });
@@ -184,7 +184,7 @@ check('the trash is named before a deletion, and its messages are moved and drop
   for (const text of ['no credit', 'bad number', 'too long']) await drop(shop, text, 1);
   await show('vhosts');
   await button(page.locator('main'), 'Delete').click();
-  await dialog(page).getByText('3 messages in the trash will be lost too.').waitFor();
+  await dialog(page).getByText('3 in the trash').waitFor();
   await button(dialog(page), 'Cancel').click();
   await show('failures?text=credit&state=any');
   await act(page, 'Erase', '1 message in the trash matches', 1);
@@ -192,7 +192,7 @@ check('the trash is named before a deletion, and its messages are moved and drop
   await page.locator('.found').getByLabel('Select bad number').check();
   await button(page, 'Move to …').click();
   await dialog(page).getByLabel('Target queue').fill('failed');
-  await dialog(page).getByText('1 message will leave the trash of sms').waitFor();
+  await dialog(page).getByText("This will move 1 message from the trash of queue 'sms'").waitFor();
   await button(dialog(page), 'Move 1 message').click();
   await counted(page, '1 dropped message');
   const { items } = await api.call('GET', 'messages?state=dropped');
@@ -209,7 +209,7 @@ check('the trash of a delayed exchange is reached from the overview', async ({ p
   await page.getByText('Dropped: no route').waitFor();
   await show('exchanges/%2F/later');
   await button(page, 'Delete …').click();
-  await dialog(page).getByText('Its planned messages will go to the trash').waitFor();
+  await dialog(page).getByText("This will delete the exchange 'later'").waitFor();
 });
 
 check('a purge and a deletion are undone', async ({ page, api, show }) => {
@@ -218,16 +218,16 @@ check('a purge and a deletion are undone', async ({ page, api, show }) => {
   for (const verb of ['Purge', 'Delete']) {
     await show('queues/%2F/reminders');
     await button(page, `${verb} …`).click();
-    await dialog(page).getByText('will go to the trash').waitFor();
+    await dialog(page).getByText('The trash will keep them').waitFor();
     await button(dialog(page), verb).click();
-    await page.getByText(`${verb.toLowerCase()}d. The trash keeps 2 messages`).waitFor();
+    await page.getByText(new RegExp(`^${verb}d .*2 messages`)).waitFor();
     await show('queues/%2F/reminders');
     await page.getByRole('link', { name: verb === 'Purge' ? /^Discarded/ : 'Its trash' }).first().click();
     await counted(page, '2 discarded messages');
     await looks_right(page, `discarded-${verb}`);
     await button(page, 'Restore …').click();
     await button(dialog(page), 'Restore 2 messages').click();
-    await page.getByText('2 messages restored.').last().waitFor();
+    await page.getByText('Restored 2 messages').last().waitFor();
     await until('the restored messages', async () => (await api.call('GET', 'queues/%2F')).some((q) => q.name === 'reminders' && q.messages_ready === 2));
   }
 }, { expect_status: (response) => response.status() === 404 && response.url().includes('/reminders') });
@@ -283,8 +283,7 @@ check('odd texts stay text in every view and export', async ({ page, api, broker
     await show(`failures?queue=${encodeURIComponent(text)}&vhost=%2F`);
     await stays_text('.found', shown);
     await page.locator('.found tbody a').first().click();
-    await stays_text('.exception', shown);
-    await stays_text('.timeline', shown.replace(/\\u001b\[\d+m/g, ''));   // The line of an attempt has no colour codes.
+    for (const line of ['.exception', '.timeline']) await stays_text(line, shown.replace(/\\u001b\[\d+m/g, ''));   // Such a line has no colour codes.
   }
   await looks_right(page, 'shop-odd-message');
 

@@ -33,7 +33,7 @@ async function declare(page, api, base) {
   await looks_right(page, 'stream');
 }
 
-async function browse_and_replay(page, api) {
+async function browse_and_replay(page, api, base) {
   const enter = async (label, text) => {
     await page.getByLabel(label, { exact: true }).fill(text);
     await page.keyboard.press('Enter');
@@ -58,9 +58,11 @@ async function browse_and_replay(page, api) {
 
   await api.call('PUT', 'queues/%2F/copies', { durable: true });
   await fill(page, 'Replay from here', { Until: '42', 'Target queue': 'copies' });
-  await page.getByText('4 messages will be copied').waitFor();
+  await page.getByText('This will copy 4 messages').waitFor();
   await looks_right(page, 'dialog-replay');
   await submit(page, 'Replay 4 messages');
+  await page.getByText('Copied 4 messages').waitFor();
+  await visit(page, base, 'failures?tab=redrives');
   await row(page, 'replay from 2020-01-31T14:00:00.000Z to 42').getByText('completed').waitFor();
   await until('the copies', async () => (await api.call('GET', 'queues/%2F/copies')).messages === 4);
 }
@@ -96,7 +98,7 @@ async function run({ browser }) {
     const { page, troubles } = await open(browser, broker.base, { expect_status: (r) => [400, 404].includes(r.status()) && r.url().includes(STREAM) });
     await log_in(page, broker.base);
     await declare(page, api, broker.base);
-    await browse_and_replay(page, api);
+    await browse_and_replay(page, api, broker.base);
     await readers_and_trim(page, api, broker.base);
     equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'a name ran as script');
     none(troubles);

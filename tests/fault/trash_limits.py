@@ -54,7 +54,8 @@ def test_a_large_purge_and_a_large_deletion_are_undone_in_128_mib(broker):
             assert patient.api(path + "?count=true", method="DELETE")["kept"] == count
             broker.kill()
             patient = Http(broker.start().http, timeout=600)
-            assert patient.api("messages/%2F/retry", {"filter": {"state": "discarded"}})["affected"] == count
+            answer = patient.api("messages/%2F/retry", {"filter": {"state": "discarded"}})
+            assert answer["affected"] + answer["started"] == count
             await_redrives(broker)
             assert figures(broker, "q")["messages_ready"] == count
 

@@ -229,7 +229,8 @@ void cancel_redrive(Context& context, std::shared_ptr<Request> request, Responde
 
 /// Only a redrive that has moved all its messages before its answer has a count.
 void word_redrive(AuditEvent& event, const Request& request, const Json&, bool) {
-  if (event.count) event.text = audit_text(request.audit.value, "deed");
+  if (!event.count) return;
+  event.text = audit_text(request.audit.value, "deed");
   event.new_value.erase("deed");
 }
 

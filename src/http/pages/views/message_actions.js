@@ -5,9 +5,8 @@ import { Form, ask, failed, save_file } from '../js/dialog.js';
 import { bytes, many } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
 import { html, useEffect, useRef, useState } from '../js/lib.js';
-import { vhosts } from '../js/live.js';
 import { FAILED, failed_states, sum_of } from './message_filter.js';
-import { Redrive, counted_in, with_count } from './redrive.js';
+import { Redrive, counted_in, phrase, with_count } from './redrive.js';
 
 /** The browser holds an export until it is complete, so it has a limit. */
 const EXPORT_BYTES_MAX = 512 * 1024 * 1024;
@@ -37,7 +36,7 @@ function verb_of(action, matched) {
 /** An action covers one vhost, so with all vhosts shown it runs in each that has matches. */
 async function vhosts_of(vhost, filter) {
   if (vhost) return [vhost];
-  const own = vhosts.read().filter((v) => v.has_permissions).map((v) => v.name);
+  const own = (await get('vhosts?columns=name,has_permissions')).filter((v) => v.has_permissions).map((v) => v.name);
   if (own.length < 2) return own;
   const failing = filter.state.some((state) => NOT_FAILED.includes(state)) ? null : (await get('failures')).causes.map((row) => row.vhost);
   const names = [];
@@ -107,7 +106,7 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
     const names = await vhosts_of(vhost, taken).catch((error) => failed(error.message));
     if (!names || here !== location.hash) return;
     if (names.length === 0) failed('No message matches any more.');
-    else await ask(`${verb_of(action, matched)}: ${what}`, html`<${Action} action=${action} names=${names} filter=${taken} matched=${matched} />`);
+    else await ask(phrase(verb_of(action, matched), what), html`<${Action} action=${action} names=${names} filter=${taken} matched=${matched} />`);
   }
   const movable = GIVEN_UP.filter((state) => matched[state] > 0);
   const move = () => ask(matched.dropped > 0 ? 'Move messages' : 'Move dead letters', html`<${Redrive} vhost=${vhost} filter=${{ ...filter, stored_in, state: movable }} />`);

@@ -15,8 +15,11 @@ import { Point, point_of } from '../streams/point.js';
 /** @type {(dry_runs: {messages: number}[]) => number} */
 export const counted_in = (dry_runs) => dry_runs.reduce((sum, dry_run) => sum + dry_run.messages, 0);
 
+/** @type {(verb: string, object: string) => string} Gives "Erase this message", and "Run this message now". */
+export const phrase = (verb, object) => verb.split(' ').toSpliced(1, 0, object).join(' ');
+
 /** @type {(verb: string) => (dry_runs: {messages: number}[]) => string} The text of a button, with the count of the dry runs. */
-export const with_count = (verb) => (dry_runs) => (counted_in(dry_runs) > 0 ? verb.replace(/( now)?$/, ` ${many(counted_in(dry_runs), 'message')}$1`) : verb);
+export const with_count = (verb) => (dry_runs) => (counted_in(dry_runs) > 0 ? phrase(verb, many(counted_in(dry_runs), 'message')) : verb);
 
 /** Returns the words to put before the name of the source of a redrive with this filter, or "". */
 const trash_of = (filter) => (['dropped', 'discarded'].includes(String(filter?.state)) ? 'the trash of ' : '');
