@@ -161,6 +161,8 @@ check('a group goes to the trash, is listed while it is empty, and keeps a later
   await reports(page, /Purged 3 messages .* The trash keeps them/);
   await holds('jobs', 1);
   await until('the trash', async () => (await call('GET', 'queues/$/jobs')).discarded_messages === 3);
+  await undo(page, 'Purged 3 messages');
+  await holds('jobs', 4);
 
   await fill(page, 'Pause or limit quiet', { Rate: '9/s' });
   await call('PUT', 'queues/$/jobs/group?key=quiet', { paused: true });

@@ -112,7 +112,7 @@ function Filter({ search, change, what }) {
  * {sort, label} without a column. `empty` is a sentence, and `instead` replaces it.
  */
 export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, filter = true, more_filters, live_out, headers, orders = [], instead }) {
+  selected, onSelect, filter = true, more_filters, headers, orders = [], instead }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
   const sort = search.sort ?? first_sort;
@@ -121,7 +121,6 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
   const page = Math.max(1, Number(search.page) || 1);
   const names = { name: search.name, use_regex: search.name && search.regex === '1' };
   const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers });
-  if (live_out) live_out.again = live.again;
   useEffect(() => {   // what was on this page is gone
     if (live.error instanceof ApiError && live.error.message.startsWith('page out of range')) change({ page: '' }, true);
   }, [live.error]);

@@ -4,7 +4,7 @@ import { Change, add, to_put } from '../js/change.js';
 import { Check, Choice, Pairs, Text, Vhost, object_of, useForm, with_texts } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { own_vhost, scope, useLive } from '../js/live.js';
+import { own_vhost, scope } from '../js/live.js';
 import { Badge, ExchangeLink, Rate } from '../js/parts.js';
 import { List } from '../js/table.js';
 import { useStore } from '../js/use.js';
@@ -26,11 +26,6 @@ const COLUMNS = [
   { key: 'in', label: 'In /s', sort: 'message_stats.publish_in_details.rate', num: true, cell: (x) => html`<${Rate} of=${x.message_stats?.publish_in_details?.rate ?? 0} />` },
   { key: 'out', label: 'Out /s', sort: 'message_stats.publish_out_details.rate', num: true, cell: (x) => html`<${Rate} of=${x.message_stats?.publish_out_details?.rate ?? 0} />` },
 ];
-
-export function useVhosts() {
-  const live = useLive('vhosts?columns=name', { every: false });
-  return (live.data ?? []).map((v) => v.name);
-}
 
 function Declare() {
   const [v, change] = useForm({ vhost: own_vhost(), name: '', type: 'topic', durable: true, auto_delete: false, internal: false, rows: [] });
