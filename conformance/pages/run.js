@@ -5,12 +5,12 @@
 //                                                    checks with one of the words in their name
 'use strict';
 const { Broker } = require('./broker.js');
-const { start } = require('./browser.js');
+const { start, unconfirmed } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
 const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
   'message_actions',
-  'changes',
+  'changes', 'place',
   'policies',
   'objects',
   'administration',
@@ -18,7 +18,7 @@ const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'f
   .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 /** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'administration', 'changes', 'policies', 'objects', 'links', 'schedules', 'streams', 'message_actions'];
+const UNSEEDED = ['oauth', 'administration', 'changes', 'place', 'policies', 'objects', 'links', 'schedules', 'streams', 'message_actions'];
 
 async function main() {
   const words = process.argv.slice(2);
@@ -35,7 +35,9 @@ async function main() {
     for (const { name, run } of wanted) {
       const contexts = new Set(browser.contexts());
       try {
+        unconfirmed.length = 0;
         await run(world);
+        if (unconfirmed.length > 0) throw new Error(`a change without a dry run: ${unconfirmed[0]}`);
         console.log(`PASS pages: ${name}`);
       } catch (error) {
         ++failed;

@@ -211,6 +211,9 @@ def without_the_vhost(world):
                         tag in next(tags for pattern, tags in OPEN_TO_OUTSIDERS if pattern.match(described)))
             if "/delayed/" in path and tag == "administrator":
                 continue   # no message has this id, so the answer is 404
+            if method != "GET":
+                dry_run = path.replace("/api/", "/api/dry-run/")
+                check(world.call(method, dry_run, {}, "outsider-" + tag)[0] == 403, "%s %s as %s" % (method, dry_run, tag))
             status, _, text = world.call(method, path, {} if method in WRITES else None, "outsider-" + tag)
             check((status != 403) == admitted and status not in (401, 500),
                   "%s %s as %s: %d %s" % (method, path, tag, status, text))
@@ -277,6 +280,14 @@ def others_connections(world):
     client.close()
 
 
+def a_dry_run_tells_nothing(world, method, path, body, user):
+    """The dry run of a change that would be refused is refused too, unless it only repeats the request."""
+    status, _, text = world.call(method, "/api/dry-run/" + path, body, user)
+    repeats = status == 200 and json.loads(text)["messages"] == 0 and not json.loads(text)["notes"] and \
+        re.search(r"This will (declare|publish) ", text)
+    check(status == 403 or "has no dry run" in text or repeats, "dry run of %s %s as %s: %s" % (method, path, user, text))
+
+
 def rights_in_the_vhost(world):
     """Operations on what is in a vhost, for users who lack one right: what AMQP refuses, in its words."""
     world.make()
@@ -321,6 +332,8 @@ def rights_in_the_vhost(world):
             status, _, text = world.call(method, "/api/" + path, body, user)
             check(status == 403 and refusal % (*missing[0], user) in text,
                   "%s %s as %s: %d %s" % (method, path, user, status, text))
+            if method != "GET":
+                a_dry_run_tells_nothing(world, method, path, body, user)
         status, _, text = world.call(method, "/api/" + path, body, "outsider-administrator")
         check(status == 403, "%s %s as an administrator without permissions: %d %s" % (method, path, status, text))
         check(world.call("GET", "/api/queues/%2F/q", user="guest")[0] == 200, "the queue is gone")
