@@ -199,7 +199,7 @@ check('P4 another site or port can neither post with the cookie nor log out', as
 check('P5 a wrong cookie is replaced, a change that met it is not done, and the login page has the reason in the end', async (world) => {
   const { page, context, prompts, troubles } = await logged_in(world, 'operator', QUEUE);
   await publish(world.api);
-  await page.route('**/contents?*', async (route) => {   // So the change is the first request to get the 401.
+  await page.route('**/api/queues/**/contents', async (route) => {   // So the change is the first request to get the 401.
     await spoil_cookie(context);
     await route.fulfill({ response: await context.request.delete(route.request().url()) });
   });
@@ -235,7 +235,7 @@ check('P6 a name is text in the header, the connections and the audit, which nam
   await marked('.who');
   await publish(world.api);
   await button(page, 'Purge').click();
-  const [purge] = await Promise.all([page.waitForResponse('**/contents?*'), button(page.locator('dialog'), 'Purge').click()]);
+  const [purge] = await Promise.all([page.waitForResponse('**/api/queues/**/contents'), button(page.locator('dialog'), 'Purge').click()]);
   equal([purge.ok(), await purge.request().headerValue('authorization')], [true, 'cookie'], 'the purge and its Authorization');
   const connection = await amqp.connect({ hostname: '127.0.0.1', port: world.broker.amqp, username: 'any', password: world.provider.grants[0].access_token });
   try {
@@ -255,6 +255,25 @@ check('P6 a name is text in the header, the connections and the audit, which nam
   await look(page, 'timeline');
   equal(await page.evaluate(() => globalThis.owned ?? 0), 0, 'a name ran as script');
   none(troubles);
+});
+
+check('with a login at the provider, behind a path, a stale form overwrites nothing and a removal is undone', async (world) => {
+  const { page, troubles } = await logged_in({ ...world, base: world.proxied }, 'planner', 'policies');
+  const api = new Api(world.hidden.base + '/mq');
+  const cap = (most) => api.call('PUT', 'policies/%2F/cap', { pattern: '^none$', definition: { 'max-length': most } });
+  await cap(5);
+  await button(page, 'Change cap').click();
+  await page.getByLabel('Value 1').waitFor();
+  await cap(7);
+  await page.getByLabel('Value 1').fill('8');
+  await page.locator('dialog').getByText('was changed in the meantime').waitFor();
+  await page.keyboard.press('Escape');
+  await button(page, 'Remove cap').click();
+  await submit(page, 'Remove');
+  await button(page, 'Undo').click();
+  await page.getByText("Created the policy 'cap'").waitFor();
+  equal((await api.call('GET', 'policies/%2F/cap')).definition, { 'max-length': 7 }, 'the policy');
+  none(troubles.filter((text) => !text.startsWith('412 ')));
 });
 
 check('the state of somebody else and an account without a tag are refused, and another account is offered', async (world) => {

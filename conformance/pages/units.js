@@ -4,10 +4,9 @@ const path = require('path');
 const { ROOT } = require('./broker.js');
 const { equal } = require('./walks.js');
 
-const load = async (name) => {
-  const file = path.join(ROOT, 'src/http/pages/js', name);
-  return import('data:text/javascript,' + encodeURIComponent(require('fs').readFileSync(file, 'utf8').replace(/^import .*$/gm, '')));
-};
+/** Joins the files into one module, without their imports. */
+const load = (...names) => import('data:text/javascript,' + encodeURIComponent(names
+  .map((name) => require('fs').readFileSync(path.join(ROOT, 'src/http/pages/js', name), 'utf8').replace(/^import .*$/gm, '')).join('\n')));
 
 const checks = [];
 const check = (name, run) => checks.push({ name, run });
@@ -59,7 +58,7 @@ check('the value axis of a chart has round steps', async () => {
 });
 
 check('rows of a form become the table that they say', async () => {
-  const { object_of, rows_of } = await load('form.js');
+  const { object_of, rows_of } = await load('format.js', 'form.js');
   const row = (key, value, kind = 'auto') => ({ key, value, kind });
   equal(object_of([row('n', '500'), row('t', 'true'), row('l', '["a"]'), row('w', 'drop-head'), row('s', '500', 'text'), row('', '')]),
     { n: 500, t: true, l: ['a'], w: 'drop-head', s: '500' }, 'object');
@@ -68,6 +67,9 @@ check('rows of a form become the table that they say', async () => {
     try { object_of(rows); } catch (error) { told = error.message; }
     equal(told !== '', true, 'a row that is wrong is told');
   }
+  for (const [typed, json] of [['1234567890123456789', '1234567890123456789'], ['-9223372036854775808', '-9223372036854775808'], ['2.0', '2.0'], ['0.5', '0.5'],
+    ['[9007199254740993]', '[9007199254740993]'], ...['12345678901234567890', '12e45678', '1.10', '007', '-0', '“5”', '"5"'].map((text) => [text, JSON.stringify(text)])])
+    equal(JSON.stringify(object_of([row('v', typed)]).v), json, typed);
   equal(object_of(rows_of({ a: '5', b: 5, c: { d: [1] } })), { a: '5', b: 5, c: { d: [1] } }, 'there and back');
 });
 

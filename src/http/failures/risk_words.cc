@@ -25,7 +25,8 @@ std::string departure_sentence(const Departure& one, bool names_vhost) {
                            " at once, the oldest first";
   const std::string what =
       one.cause == length ? " gives up " + part
-      : one.cause == size ? " gives up about " + part + "; the number depends on their sizes"
+      : one.cause == size
+          ? " gives up about " + part + "; if those are the smaller ones, it gives up more"
       : one.cause == retention
           ? " is over its new limits and drops whole segments, with up to " + held
           : " has no consumer, so it is deleted with its " + held +

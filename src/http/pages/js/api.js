@@ -105,9 +105,6 @@ export async function call(method, target, body, { patience_ms = method === 'GET
 export const get = (target, options) => call('GET', target, undefined, options);
 /** A POST that changes nothing. */
 export const look = (target, body, options) => call('POST', target, body, options);
-export const put = (target, body = {}) => call('PUT', target, body);
-export const post = (target, body = {}, options) => call('POST', target, body, options);
-export const del = (target, headers) => call('DELETE', target, undefined, { headers });
 
 function remember(field) {
   authorization = field;

@@ -18,16 +18,6 @@ export function ask(title, view) {
   return new Promise((answer) => open.write([...open.read(), { id: next_id++, title, view, answer }]));
 }
 
-/** One question before something that cannot be undone. True: yes. */
-export function confirm({ title, text, action, danger = true }) {
-  return ask(title, (close) => html`
-    <div class="text">${text}</div>
-    <div class="buttons">
-      <button type="button" onClick=${() => close(false)} data-first>Cancel</button>
-      <button type="button" class=${danger ? 'danger' : 'primary'} onClick=${() => close(true)}>${action}</button>
-    </div>`).then((yes) => yes === true);
-}
-
 function close_all() {
   for (const { answer } of open.read()) answer(undefined);
   open.write([]);
@@ -44,20 +34,7 @@ export function say(kind, text, undo = undefined) {
 }
 const dismiss = (id) => messages.write(messages.read().filter((m) => m.id !== id));
 
-export const done = (text) => say('done', text);
 export const failed = (text) => say('failed', text);
-
-/** Does it and tells how it ended. True: it worked. */
-export async function attempt(work, text) {
-  try {
-    const result = await work();
-    if (text) done(typeof text === 'function' ? text(result) : text);
-    return true;
-  } catch (error) {
-    failed(error.message);
-    return false;
-  }
-}
 
 /** Lets the browser save `blob` as a download. */
 export function save_file(blob, name) {
