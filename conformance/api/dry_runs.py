@@ -89,7 +89,8 @@ def test_more_messages_than_confirmed_need_the_open_token(broker):
 def test_of_several_forms_for_one_object_only_one_is_saved(broker, path, body):
     def race(first, headers):
         with ThreadPoolExecutor(8) as pool:
-            answers = pool.map(lambda n: broker.request("PUT", "/api/" + path, body(n), headers), range(first, first + 8))
+            numbers = range(first, first + 8)
+            answers = pool.map(lambda n: broker.request("PUT", "/api/" + path, body(n), headers), numbers)
             return sorted(answer.status for answer in answers)
 
     assert race(1, {"If-None-Match": "*"}) == [201] + [412] * 7

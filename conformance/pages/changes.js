@@ -36,7 +36,7 @@ const STEPS = [
   [Q + 'tenants?tab=groups', 'Pause or limit a'], [Q + 'tenants?tab=groups', 'Pause or limit a', { 'paused the group delivers nothing': false }], [Q + 'tenants?tab=groups', 'Purge a'],
   [Q + 'plain?tab=bindings', 'Bind to an exchange', { 'From exchange': 'amq.topic' }], [Q + 'plain?tab=bindings', 'Remove the binding q'],
   [Q + 'log', 'Replay', { 'Target queue': 'plain' }], [Q + 'log', 'Trim', { Before: '1' }],
-  [Q + 'log?tab=readers', 'Forget'], [Q + 'log?tab=readers', ['tr:has-text("reader")', 'Move'], { 'Continue at': '1' }], [Q + 'log?tab=readers', ['tr:has-text("fed")', 'Move'], { 'Continue at': '1' }],
+  [Q + 'log?tab=readers', 'Forget'], [Q + 'log?tab=readers', ['tbody tr:has-text("reader")', 'Move'], { 'Continue at': '1' }], [Q + 'log?tab=readers', ['tbody tr:has-text("fed")', 'Move'], { 'Continue at': '1' }],
   ['failures?tab=redrives', 'Cancel'],
   ['exchanges', 'Declare an exchange', { Name: 'new' }], ['exchanges/%2F/events', 'Delete'], ['exchanges/%2F/events', 'Remove the binding e'],
   ['exchanges/%2F/events', /^Bind …/, { 'Destination type': 'exchange', Name: 'amq.direct' }],
@@ -47,7 +47,7 @@ const STEPS = [
   ['schedules', 'Edit schedule nightly'], ['schedules', 'Delete schedule nightly'], ['schedules', 'Run schedule nightly'], ['schedules', 'Pause schedule nightly'], ['schedules', 'Resume schedule paused'],
   ['users', 'Change app'], ['users', 'Delete app'], ['users', 'Permissions of app', 'Change in /'], ['users', 'Permissions of app', 'Revoke in /'],
   ['vhosts', 'Change spare'], ['vhosts', 'Delete spare'], ['vhosts', 'max-queues 5 in spare'], ['vhosts', 'max-queues 5 in spare', { 'Maximum queues': '' }],
-  ['connections', ['tr:has-text("walker")', /:\d+/, 'link'], /^Close …/],
+  ['connections', ['tbody tr:has-text("walker")', /:\d+/, 'link'], /^Close …/],
   ['', { 'Definitions file': { name: 'old.json', mimeType: 'application/json', buffer: Buffer.from('{"vhosts": [{"name": "imported"}]}') } }],
 ];
 

@@ -1,28 +1,19 @@
 // The pages in a real browser, against a real broker. A line "PASS|FAIL pages: name" for each check. If $SCREENSHOTS names
 // a folder, it gets screenshots of every page at two widths, light and dark.
-//   node conformance/pages/run.js [GROUP|WORD...]    only these groups (looks, overview, units, walks, acts, retry_rules, flow,
-//                                                    questions, message_lists, links, schedules, streams, cluster, guards, night, oauth), or the
-//                                                    checks with one of the words in their name
+//   node conformance/pages/run.js [GROUP|WORD...]    only these groups, or the checks with one of the words in their name
 'use strict';
 const { Broker } = require('./broker.js');
 const { start, unconfirmed } = require('./browser.js');
 const { Api, seed } = require('./seed.js');
 
-const CHECKS = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'links', 'schedules', 'streams', 'cluster', 'guards', 'night', 'oauth',
-  'message_actions',
-  'changes', 'place',
-  'policies',
-  'objects',
-  'administration',
-]
-  .flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
-
-/** These groups make all that they need. */
-const UNSEEDED = ['oauth', 'administration', 'changes', 'place', 'policies', 'objects', 'links', 'schedules', 'streams', 'message_actions'];
+/** These groups use the common seed, and the others make all that they need. web_pages.py must name each group. */
+const SEEDED = ['looks', 'overview', 'units', 'walks', 'acts', 'retry_rules', 'flow', 'questions', 'message_lists', 'cluster', 'guards', 'night'];
+const GROUPS = [...SEEDED, 'links', 'schedules', 'streams', 'oauth', 'message_actions', 'changes', 'place', 'policies', 'objects', 'administration'];
+const CHECKS = GROUPS.flatMap((group) => require(`./${group}.js`).checks.map((check) => ({ ...check, group })));
 
 async function main() {
   const words = process.argv.slice(2);
-  const wanted = CHECKS.filter((c) => words.length === 0 || words.some((w) => c.group === w || c.name.includes(w)));
+  const wanted = CHECKS.filter((c) => words.length === 0 || words.some((w) => (GROUPS.includes(w) ? c.group === w : c.name.includes(w))));
   const broker = await Broker.make();
   const browser = await start();
   let failed = 0;
@@ -30,7 +21,7 @@ async function main() {
   const at_end = [];   // ends what several checks share
   try {
     const api = new Api(broker.base);
-    if (wanted.some((c) => !UNSEEDED.includes(c.group))) seeded = await seed(api, broker.url);
+    if (wanted.some((c) => SEEDED.includes(c.group))) seeded = await seed(api, broker.url);
     const world = { api, base: broker.base, broker, browser, seeded, at_end };
     for (const { name, run } of wanted) {
       const contexts = new Set(browser.contexts());

@@ -14,7 +14,9 @@ pytestmark = [pytest.mark.pages, TIME_LIMIT]
 
 RUNS = {"pages_wide": ["looks right: wide"], "pages_narrow": ["looks right: narrow"], "pages_flow": ["flow"],
         "pages_overview": ["overview"], "pages_night": ["night"], "pages_oauth": ["oauth"],
-        "pages_on_call": ["questions", "message_lists"],
+        "pages_on_call": ["questions", "message_lists"], "pages_changes": ["changes", "place"],
+        "pages_messages": ["message_actions"], "pages_policies": ["policies"], "pages_objects": ["objects"],
+        "pages_administration": ["administration"],
         "pages": ["units", "walks", "acts", "retry_rules", "links", "schedules", "streams", "cluster", "guards"]}
 
 

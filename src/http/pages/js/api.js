@@ -70,7 +70,8 @@ const PATIENCE_MS = 15000;
  * Only js/change.js calls this for a change. `seen` gets the response, and `read` reads it. With `exact`, every number keeps its
  * spelling, for a value that is sent back.
  */
-export async function call(method, target, body, { patience_ms = method === 'GET' ? PATIENCE_MS : 0, signal, headers = {}, as = authorization, read, seen, exact } = {}) {
+export async function call(method, target, body, { patience_ms = method === 'GET' ? PATIENCE_MS : 0, signal = null, headers = {},
+  as = authorization, read = null, seen = null, exact = false } = {}) {
   // A look that was due just after the log-out: the page is about to go, and its end is not awaited.
   if (!as) throw new ApiError(401, 'You are logged out.');
   // A browser removes these two from a path, however they are encoded, so the request would reach another object.

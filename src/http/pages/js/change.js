@@ -44,9 +44,11 @@ async function send_each(items, send) {
 /** @type {(outcomes: Outcome[]) => any[]} */
 const answers_of = (outcomes) => outcomes.filter(({ error }) => !error).map(({ answer }) => answer);
 
+/** @type {(request: Request, signal?: AbortSignal) => Promise<any>} */
+export const dry_run_of = ({ method, path, body, headers }, signal) => call(method, `dry-run/${path}`, body, { headers, signal });
+
 /** @type {(requests: Request[], signal?: AbortSignal) => Promise<Outcome[]>} */
-const try_out = (requests, signal) => send_each(requests.map((request) => ({ request })),
-  ({ request: { method, path, body, headers } }) => call(method, `dry-run/${path}`, body, { headers, signal }));
+const try_out = (requests, signal) => send_each(requests.map((request) => ({ request })), ({ request }) => dry_run_of(request, signal));
 
 /** Such a request may have been carried out. The broker's 503 is a refusal. */
 const is_unknown = (/** @type {any} */ error) => error.status === 0 || (error.status >= 500 && error.status !== 503);
@@ -211,7 +213,8 @@ export async function edit(title, path, form) {
   } catch (error) {
     if (!(error instanceof ApiError)) throw error;
     changes.write(changes.read() + 1);
-    return failed(error.status === 404 ? 'It no longer exists.' : error.message);
+    failed(error.status === 404 ? 'It no longer exists.' : error.message);
+    return undefined;
   }
 }
 
@@ -231,9 +234,10 @@ export async function act(request) {
   acting.add(key);
   try {
     const trials = await try_out([request].flat());
-    if (answers_of(trials).length === 0) return failed(trials[0].error.message);
-    if (trials.some(({ answer, error }) => error || answer.warnings.length + answer.messages_lost > 0)) return await confirm_change('Please confirm', 'Continue', request, false);
-    const { answers, refused } = await carry_out(trials);
+    const is_possible = answers_of(trials).length > 0;
+    if (is_possible && trials.some(({ answer, error }) => error || answer.warnings.length + answer.messages_lost > 0))
+      return await confirm_change('Please confirm', 'Continue', request, false);
+    const { answers, refused } = is_possible ? await carry_out(trials) : { answers: [], refused: trials };
     if (refused.length > 0) failed(refused[0].error.message);
     return answers.length > 0 ? answers : undefined;
   } finally {

@@ -1,6 +1,6 @@
 // Retry rules: the list, and the form that shows a dry run before it saves a rule.
-import { call, may, path } from '../js/api.js';
-import { Change, add, confirm_change, edit, to_delete, to_put } from '../js/change.js';
+import { may, path } from '../js/api.js';
+import { Change, add, confirm_change, dry_run_of, edit, to_delete, to_put } from '../js/change.js';
 import { ask, failed } from '../js/dialog.js';
 import { Area, Check, Choice, Text, Vhost, exact, useForm } from '../js/form.js';
 import { count } from '../js/format.js';
@@ -95,7 +95,7 @@ const change = (rule) => edit(`Change the retry rule ${rule.name}`, rule_path(ru
 const remove = (rule) => confirm_change(`Remove the retry rule ${rule.name}?`, 'Remove', to_delete(rule_path(rule)));
 
 /** Only a dry run names the queues. */
-const show_covered = (rule) => call('PUT', `dry-run/${rule_path(rule)}`, { ...rule, skipped: undefined })
+const show_covered = (rule) => dry_run_of(to_put(rule_path(rule), { ...rule, skipped: undefined }))
   .then((coverage) => ask(`Queues of retry rule ${rule.name}`, html`<${Coverage} of=${coverage} />`), (error) => failed(error.message));
 const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, () => html`<${Skipped} of=${rule} />`);
 
