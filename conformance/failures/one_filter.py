@@ -19,9 +19,11 @@ pytestmark = pytest.mark.details
 FIRST_SEED, SEEDS, ROUNDS = parameter("seed", 1), parameter("seeds", 6), parameter("rounds", 12)
 HOUR_MS = 3_600_000
 STATES = ["waiting", "dead", "ready", "planned", "dropped", "discarded"]
-TAKES = {"retry": {"waiting", "planned", "dead", "dropped", "discarded"}, "postpone": {"waiting", "planned"},
+TAKES = {"retry": {"waiting", "planned", "dead", "dropped", "discarded"}, "postpone": {"waiting"},
          "dead-letter": {"waiting", "planned"}, "drop": set(STATES), "erase": {*STATES, "unacked"}}
-NEEDLESS = {"retry": {"ready", "unacked"}, "dead-letter": {"dead"}}
+ALSO_ACCEPTS = {"retry": ["ready"], "postpone": ["planned"]}
+# The planned jobs are due long after the end of a postponement.
+NEEDLESS = {"retry": {"ready", "unacked"}, "postpone": {"planned"}, "dead-letter": {"dead"}}
 
 
 @dataclasses.dataclass
@@ -137,7 +139,7 @@ class World:
 
     def check_action(self, action, terms, dry_run):
         """Returns the jobs that the action takes."""
-        body = {"filter": terms, "dry_run": dry_run} | ({"delay": "30d"} if action == "postpone" else {})
+        body = {"filter": terms, "dry_run": dry_run} | ({"delay": "2h"} if action == "postpone" else {})
         response = self.broker.request("POST", "/api/messages/%2F/" + action, body)
         what = action, body, response.body
         selected = [job for job in self.jobs
@@ -145,7 +147,7 @@ class World:
         taken = [job for job in selected if job.state in TAKES[action]]
         states = [state.removesuffix("_only") for state in terms.get("state", ["waiting"])]
         is_unclear = action != "erase" and any(job.state not in {"waiting", "dead", *states} for job in taken)
-        if is_unclear or not {*TAKES[action], "any", *(["ready"] if action == "retry" else [])} & set(states):
+        if is_unclear or not {*TAKES[action], "any", *ALSO_ACCEPTS.get(action, [])} & set(states):
             assert response.status == 400, what
             return []
         answer = response.body
