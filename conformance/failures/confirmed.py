@@ -8,7 +8,7 @@ import time
 from typing import Any
 
 import pytest
-from ctl_rig import REFUSED, Rig, contains
+from ctl_rig import REFUSED, Rig, Terminal, contains
 from harness import Broker, until
 from harness.client import Client
 from harness.trash import await_redrives, drop, figures, stored
@@ -79,6 +79,18 @@ def test_rule49_more_matches_than_confirmed_change_nothing(broker: Broker) -> No
     until(lambda: dry_run(broker, path, body)["messages"] == 2, "the letter is back")
     assert confirm(broker, path, body, shown).status == 412
     assert stored(broker, "work", "dead") == [1, 2]
+
+
+@pytest.mark.parametrize("command", ["retry_messages --all", "redrive dead --wait"])
+def test_the_tool_keeps_to_its_question(broker: Broker, command: str) -> None:
+    kill(broker.start(), "work", [1, 2])
+    until(lambda: dry_run(broker, "messages/%2F/retry", {"all": True})["messages"] == 2, "the dry run counts them")
+    with Terminal(Rig(broker), *command.split()) as terminal:
+        terminal.expect("[y/N]")
+        kill(broker, "work", [3])
+        terminal.type("y\n")
+        terminal.finish()
+    assert (stored(broker, "work", "ready"), stored(broker, "work", "dead")) == ([1, 2], [3])
 
 
 def test_a_confirmed_replay_copies_nothing_that_came_later(broker: Broker) -> None:
