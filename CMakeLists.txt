@@ -1,6 +1,6 @@
 cmake_minimum_required(VERSION 4.4)
 # Raise the minor number with each storage format or upgrade step, and add its steps to docs/upgrading.md.
-project(tarrymq VERSION 0.27.0 LANGUAGES CXX)
+project(tarrymq VERSION 0.28.0 LANGUAGES CXX)
 
 set(CMAKE_CXX_STANDARD 23)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
