@@ -162,7 +162,7 @@ check('a user is added, granted a vhost, changed and deleted', async (world) => 
   await dialog.getByLabel('monitoring').check();
   await in_dialog(page, 'Add').click();
   await page.getByText("Created the user 'night'").waitFor();
-  await button(page, 'Permissions of night').click();
+  await button(page, 'Permissions night').click();
   await in_dialog(page, 'Grant permissions').click();
   await in_dialog(page, 'Grant').last().click();
   await until('the permissions', async () => (await api.call('GET', 'users/night/permissions')).length === 1);

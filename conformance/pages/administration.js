@@ -74,7 +74,7 @@ check('adding a user, a vhost or permissions replaces none', [412], async ({ pag
   await button(page, 'Add a user …').click();
   await submit(page, 'Add', { Name: ' guest ', Password: 'another' });
   await refused(page, "the user 'guest' exists already");
-  await button(page, 'Permissions of app').click();
+  await button(page, 'Permissions app').click();
   await button(page, 'Grant permissions …').click();
   await submit(page, 'Grant');
   await refused(page, 'exists already');
@@ -138,7 +138,7 @@ check('revoking permissions and deleting a user name what ends with them', [], a
   }
   await looks_right(page, 'user-deletion');
   await button(dialog(page), 'Cancel').click();
-  await button(page, 'Permissions of maker').click();
+  await button(page, 'Permissions maker').click();
   await button(page, 'Revoke in /').click();
   await dialog(page).getByText("the shovel 'copy'").waitFor();
   await submit(page, 'Revoke');

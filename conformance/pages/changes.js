@@ -45,7 +45,7 @@ const STEPS = [
   ['links', 'Edit shovel running'], ['links', 'Delete shovel running'], ['links', 'Pause shovel running'], ['links', 'Restart shovel running'], ['links', 'Resume shovel paused'],
   ['links?tab=federation', 'Restart link'],
   ['schedules', 'Edit schedule nightly'], ['schedules', 'Delete schedule nightly'], ['schedules', 'Run schedule nightly'], ['schedules', 'Pause schedule nightly'], ['schedules', 'Resume schedule paused'],
-  ['users', 'Change app'], ['users', 'Delete app'], ['users', 'Permissions of app', 'Change in /'], ['users', 'Permissions of app', 'Revoke in /'],
+  ['users', 'Change app'], ['users', 'Delete app'], ['users', 'Permissions app', 'Change in /'], ['users', 'Permissions app', 'Revoke in /'],
   ['vhosts', 'Change spare'], ['vhosts', 'Delete spare'], ['vhosts', 'max-queues 5 in spare'], ['vhosts', 'max-queues 5 in spare', { 'Maximum queues': '' }],
   ['connections', ['tbody tr:has-text("walker")', /:\d+/, 'link'], /^Close …/],
   ['', { 'Definitions file': { name: 'old.json', mimeType: 'application/json', buffer: Buffer.from('{"vhosts": [{"name": "imported"}]}') } }],

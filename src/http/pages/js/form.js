@@ -1,13 +1,15 @@
-// Fields of forms. A form's values are one object; useForm gives it and what a field needs.
+// Fields of forms. A form's values are one object.
 import { parse_exactly } from './format.js';
 import { html, useEffect, useRef, useState } from './lib.js';
 import { own_vhost, vhosts } from './live.js';
 import { useStore } from './use.js';
 
+/** Returns [values, change(some), field(key), set(all)]. `field` gives the props of the field for one value. */
 export function useForm(initial) {
   const [values, set] = useState(initial);
   const change = (changes) => set((old) => ({ ...old, ...changes }));
-  return [values, change, set];
+  const field = (key) => ({ value: values[key], onChange: (value) => change({ [key]: value }) });
+  return [values, change, field, set];
 }
 
 let next_id = 1;

@@ -4,13 +4,24 @@ import { ApiError, query } from './api.js';
 import { count } from './format.js';
 import { html, useEffect, useRef, useState } from './lib.js';
 import { useLive } from './live.js';
-import { Empty, Loaded } from './parts.js';
+import { Count, Empty, Loaded, Name, Rate } from './parts.js';
 import { search_for, route } from './route.js';
 import { useNarrow, useSettled, useStore } from './use.js';
 
 const PAGE_SIZES = ['25', '50', '100', '500'];
 /** A table draws this many rows at first, because a browser needs seconds for tens of thousands. */
 export const ROWS_AT_ONCE = 500;
+
+export const VHOST_COLUMN = { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (row) => html`<${Name}>${row.vhost}<//>` };
+export const count_column = (key, label, more) => ({ key, label, sort: key, num: true, cell: (row) => html`<${Count} of=${row[key]} />`, ...more });
+/** `key` is a counter of message_stats. */
+export const rate_column = (key, label, more) => ({ key, label, sort: `message_stats.${key}_details.rate`, num: true,
+  cell: (row) => html`<${Rate} of=${row.message_stats?.[key + '_details']?.rate ?? 0} />`, ...more });
+
+/** `actions(row)` returns each button as [label, function, is dangerous], or false. `subject(row)` names the row for a screen reader. */
+export const buttons_column = (subject, actions) => ({ key: 'act', label: '', num: true, always: true, cell: (row) => html`<span class="acts">${
+  (actions(row) || []).filter(Boolean).map(([label, run, danger], i) => html`
+    <button key=${i} class="small ${danger ? 'danger' : ''}" aria-label="${label.replace(' …', '')} ${subject(row)}" onClick=${run}>${label}</button>`)}</span>` });
 
 /**
  * columns: {key, label, cell(row), sort?: dotted path, num?: right-aligned, title?}; on a narrow screen wide? ones are

@@ -7,7 +7,7 @@ import { html } from '../js/lib.js';
 import { own_vhost, scope } from '../js/live.js';
 import { Badge, Name, Table, Tabs } from '../js/parts.js';
 import { link, route } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, VHOST_COLUMN, buttons_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { RecentChanges } from '../views/timeline.js';
 
@@ -30,7 +30,7 @@ const path_of = (kind, { vhost, name }) => `${kind}/` + path`${vhost}/${name}`;
 
 /** @param {{kind: string, policy?: any}} properties */
 function Edit({ kind, policy }) {
-  const [v, change] = useForm({ vhost: policy?.vhost ?? own_vhost(), name: policy?.name ?? '', pattern: policy?.pattern ?? '',
+  const [v, change, field] = useForm({ vhost: policy?.vhost ?? own_vhost(), name: policy?.name ?? '', pattern: policy?.pattern ?? '',
     apply: policy?.['apply-to'] ?? 'queues', priority: String(policy?.priority ?? 0), rows: policy ? rows_of(policy.definition) : [{ key: '', value: '', kind: 'auto' }] });
   const is_complete = policy || (v.name && v.pattern && v.rows.some((row) => row.key));
   const request = () => (is_complete
@@ -39,13 +39,13 @@ function Edit({ kind, policy }) {
   return html`
     <${Change} live action="Apply" request=${request}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} is_name required disabled=${Boolean(policy)} />
-        <${Vhost} value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(policy)} />
+        <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(policy)} />
+        <${Vhost} ...${field('vhost')} disabled=${Boolean(policy)} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required=${!policy} hint="a regular expression such as ^orders; .* matches every name" />
-        <${Choice} label="Applies to" value=${v.apply} onChange=${(apply) => change({ apply })} options=${applies} />
-        <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching policy with the highest priority applies" />
+        <${Text} label="Pattern" ...${field('pattern')} required=${!policy} hint="a regular expression such as ^orders; .* matches every name" />
+        <${Choice} label="Applies to" ...${field('apply')} options=${applies} />
+        <${Text} label="Priority" type="number" ...${field('priority')} hint="the matching policy with the highest priority applies" />
       </div>
       <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
         hint="For retries, set protect to true." />
@@ -64,14 +64,13 @@ export function Policies() {
   const adding = is_operator ? 'Add an operator policy' : 'Add a policy';
   const columns = [
     { key: 'name', label: 'Policy', sort: 'name', cell: (p) => html`<${Name}>${p.name}<//>` },
-    { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (p) => html`<span class="name">${p.vhost}</span>` },
+    VHOST_COLUMN,
     { key: 'pattern', label: 'Pattern', sort: 'pattern', cell: (p) => (p.pattern === '' ? html`<span class="quiet">every name</span>` : html`<span class="name mono">${p.pattern}</span>`) },
     { key: 'apply', label: 'Applies to', sort: 'apply-to', cell: (p) => html`<${Badge}>${p['apply-to']}<//>` },
     { key: 'definition', label: 'Definition', cell: (p) => html`<${Table} of=${p.definition} />
         ${p.keys_without_effect && html`<div class="hint">Without effect on this broker: ${p.keys_without_effect.join(', ')}</div>`}` },
     { key: 'priority', label: 'Priority', sort: 'priority', num: true, cell: (p) => p.priority },
-    { key: 'act', label: '', num: true, cell: (p) => writes && html`<span class="acts"><button class="small" aria-label="Change ${p.name}" onClick=${() => change(p)}>Change …</button>
-        <button class="small danger" aria-label="Remove ${p.name}" onClick=${() => remove(p)}>Remove …</button></span>` },
+    buttons_column((p) => p.name, (p) => writes && [['Change …', () => change(p)], ['Remove …', () => remove(p), true]]),
   ];
   return html`
     <${Title} tools=${writes && html`<button onClick=${() => add(adding, html`<${Edit} kind=${kind} />`)}>${adding} …</button>`}>Policies<//>

@@ -7,7 +7,7 @@ import { count } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { own_vhost } from '../js/live.js';
 import { Count, Name } from '../js/parts.js';
-import { List } from '../js/table.js';
+import { List, VHOST_COLUMN, buttons_column } from '../js/table.js';
 import { RecentChanges } from '../views/timeline.js';
 import { Coverage, Skipped } from './rule_coverage.js';
 import { DEAD_LETTER_KEY, DeadLetterField, FLOW_KEYS, FlowFields, Preview, RETRY_KEYS, RetryFields, SUGGESTED_RETRY,
@@ -37,10 +37,10 @@ const settings_of = (rule, keys, show) => keys.filter(([key]) => rule[key] !== u
 const Settings = ({ of }) => html`<ul class="pairs rule-settings">${settings_of(of, [['apply-to', 'Apply to']], (_, to) => to.replace('_', ' '))}${settings_of(of, LISTED_KEYS, setting_text)}</ul>`;
 
 function Edit({ rule }) {
-  const [v, change] = useForm({ vhost: rule?.vhost ?? own_vhost(), name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
+  const [v, , field] = useForm({ vhost: rule?.vhost ?? own_vhost(), name: rule?.name ?? '', pattern: rule?.pattern ?? '', priority: String(rule?.priority ?? 0),
     'apply-to': rule?.['apply-to'] ?? 'queues' });
-  const [texts, change_texts, set_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
-  const [flow, change_flow, set_flow] = useForm(flow_texts(rule));
+  const [texts, change_texts, , set_texts] = useForm(rule ? retry_texts(rule) : SUGGESTED_RETRY);
+  const [flow, change_flow, , set_flow] = useForm(flow_texts(rule));
   const [has, change_has] = useForm({ retries: !rule || has_any(rule, RETRY_KEYS), flow: has_any(rule, FLOW_KEYS) });
   const [dead, set_dead] = useState(rule?.dead_letter_queue ?? '');
   const [except, set_except] = useState(rule?.except?.join('\n') ?? '');
@@ -61,11 +61,11 @@ function Edit({ rule }) {
   return html`
     <${Change} live action="Save the rule" request=${request} more=${(coverage) => html`<${Coverage} of=${coverage} />`}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} is_name required disabled=${Boolean(rule)} />
-        <${Vhost} value=${v.vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(rule)} />
+        <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(rule)} />
+        <${Vhost} ...${field('vhost')} disabled=${Boolean(rule)} />
       </div>
       <div class="row">
-        <${Text} label="Pattern" value=${v.pattern} onChange=${(pattern) => change({ pattern })} required=${!rule}
+        <${Text} label="Pattern" ...${field('pattern')} required=${!rule}
           hint="a regular expression such as ^orders; .* matches every queue" />
         <${DeadLetterField} value=${dead} onChange=${set_dead} />
       </div>
@@ -74,8 +74,8 @@ function Edit({ rule }) {
       <${Check} label="show all settings" value=${all} onChange=${set_all} />
       ${all && html`
         <div class="row">
-          <${Text} label="Priority" type="number" value=${v.priority} onChange=${(priority) => change({ priority })} hint="the matching rule with the highest priority applies" />
-          <${Choice} label="Apply to" value=${v['apply-to']} onChange=${(to) => change({ 'apply-to': to })} options=${APPLY_TO}
+          <${Text} label="Priority" type="number" ...${field('priority')} hint="the matching rule with the highest priority applies" />
+          <${Choice} label="Apply to" ...${field('apply-to')} options=${APPLY_TO}
             hint="work queues leaves out those that are named like reply, control, wait or dead-letter queues; a rule from protect still covers all durable ones" />
         </div>
         <${Area} label="Except" rows="2" value=${except} onChange=${set_except} hint="queues to leave out, one name on each line" />
@@ -108,7 +108,7 @@ export function RetryRules({ vhost }) {
   const covered = (rule) => writes && (() => show_covered(rule));
   const columns = [
     { key: 'name', label: 'Rule', sort: 'name', cell: (r) => html`<${Name}>${r.name}<//>` },
-    { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (r) => html`<span class="name">${r.vhost}</span>` },
+    VHOST_COLUMN,
     { key: 'pattern', label: 'Pattern', sort: 'pattern', cell: (r) => (r.pattern === '' ? html`<span class="quiet">every queue</span>` : html`<span class="name mono">${r.pattern}</span>`) },
     { key: 'settings', label: 'Settings', cell: (r) => html`<${Settings} of=${r} />` },
     { key: 'priority', label: 'Priority', sort: 'priority', num: true, cell: (r) => r.priority },
@@ -118,8 +118,7 @@ export function RetryRules({ vhost }) {
       cell: (r) => html`<${QueueCount} of=${r.without_dead_letter_exchange} label="without a dead-letter exchange in ${r.name}" show=${covered(r)} />` },
     { key: 'skipped', label: 'Skipped', num: true, title: 'Matching queues on which the rule, or one of its settings, has no effect',
       cell: (r) => html`<${QueueCount} of=${r.skipped.length} label="skipped by ${r.name}" show=${() => show_skipped(r)} />` },
-    { key: 'act', label: '', num: true, cell: (r) => writes && html`<span class="acts"><button class="small" aria-label="Change ${r.name}" onClick=${() => change(r)}>Change …</button>
-        <button class="small danger" aria-label="Remove ${r.name}" onClick=${() => remove(r)}>Remove …</button></span>` },
+    buttons_column((r) => r.name, (r) => writes && [['Change …', () => change(r)], ['Remove …', () => remove(r), true]]),
   ];
   return html`
     <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns}

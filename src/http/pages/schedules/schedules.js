@@ -7,7 +7,7 @@ import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { own_vhost, scope, useLive } from '../js/live.js';
 import { Ago, Badge, Countdown, ExchangeLink, Loaded, Name, QueueLink } from '../js/parts.js';
-import { List } from '../js/table.js';
+import { List, buttons_column } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
 import { Below, OwnerField, name_of, owner_of, resume_all, with_owner } from '../views/links.js';
 import { MessageFields, message_of, message_texts } from '../views/publish.js';
@@ -85,14 +85,12 @@ const COLUMNS = [
     <${Badge} kind=${RESULTS[s.last_result][0]} title=${RESULTS[s.last_result][1]}>${s.last_result}<//><${Below}><${Ago} at=${s.last_at} /><//>`) },
 ];
 
-const BUTTONS = { key: 'act', label: '', num: true, cell: (s) => html`<span class="acts">
-  ${s.paused_as_copy && html`<button class="small" onClick=${() => resume_all(s)}>Resume all …</button>`}
-  ${(may().administrator || is_me(s.owner)) && html`<button class="small" aria-label="Run schedule ${s.name}"
-    onClick=${() => confirm_change(`Run the schedule ${s.name} now?`, 'Run now', to_post(`${path_of(s)}/run`), false)}>Run …</button>`}
-  <button class="small" aria-label="${s.paused ? 'Resume' : 'Pause'} schedule ${s.name}"
-    onClick=${() => act(to_put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`))}>${s.paused ? 'Resume' : 'Pause'}</button>
-  <button class="small" aria-label="Edit schedule ${s.name}" onClick=${() => edit(`Edit the schedule ${s.name}`, path_of(s), (old) => html`<${Edit} old=${old} />`)}>Edit …</button>
-  <button class="small danger" aria-label="Delete schedule ${s.name}" onClick=${() => confirm_change(`Delete the schedule ${s.name}?`, 'Delete', to_delete(path_of(s)))}>Delete …</button></span>` };
+const BUTTONS = buttons_column((s) => `schedule ${s.name}`, (s) => [
+  s.paused_as_copy && ['Resume all …', () => resume_all(s)],
+  (may().administrator || is_me(s.owner)) && ['Run …', () => confirm_change(`Run the schedule ${s.name} now?`, 'Run now', to_post(`${path_of(s)}/run`), false)],
+  [s.paused ? 'Resume' : 'Pause', () => act(to_put(`${path_of(s)}/${s.paused ? 'resume' : 'pause'}`))],
+  ['Edit …', () => edit(`Edit the schedule ${s.name}`, path_of(s), (old) => html`<${Edit} old=${old} />`)],
+  ['Delete …', () => confirm_change(`Delete the schedule ${s.name}?`, 'Delete', to_delete(path_of(s))), true]]);
 
 export function Schedules() {
   const vhost = useStore(scope);

@@ -5,9 +5,9 @@ import { ask } from '../js/dialog.js';
 import { bytes, count, many, visible } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Ago, Badge, Count, Figure, Figures, Name, QueueLink } from '../js/parts.js';
+import { Ago, Badge, Figure, Figures, Name, QueueLink } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, buttons_column, count_column } from '../js/table.js';
 import { Point, point_of } from './point.js';
 
 export function Retention({ q }) {
@@ -45,14 +45,13 @@ export function StreamReaders({ q }) {
   const place = (r) => path`queues/${q.vhost}/${q.name}/` + (r.kind === 'queue' ? path`feed?queue=${r.name}` : path`reader?name=${r.name}`);
   const move = (r) => ask(`Move ${r.name}`, html`<${PointForm} label="Continue at" action="Move" request=${(offset) => to_put(place(r), { offset })} />`);
   const forget = (r) => confirm_change(`Forget ${r.name}?`, 'Forget', to_delete(place(r)));
-  const number = (key, label, title) => ({ key, label, title, sort: key, num: true, always: key !== 'overtaken', cell: (r) => html`<${Count} of=${r[key]} />` });
+  const number = (key, label, title) => count_column(key, label, { title, always: key !== 'overtaken' });
   const columns = [
     { key: 'name', label: 'Reader', sort: 'name', cell: (r) => (r.kind === 'queue' ? html`<${QueueLink} vhost=${q.vhost} name=${r.name} /> <${Badge}>fed queue<//>`
       : html`<${Name}>${r.name}<//> <${Badge} kind=${r.connected ? 'good' : ''}>${r.connected ? 'connected' : 'not connected'}<//>`) },
     number('offset', 'Offset', 'The first message that it has not finished'), number('lag', 'Lag', 'Stored messages that it has yet to finish'),
     number('overtaken', 'Removed unread', 'Messages that retention removed before it had read them, since it was last moved'),
-    { key: 'actions', label: '', num: true, always: true, cell: (r) => html`<button class="small" onClick=${() => move(r)}>Move …</button>
-      ${r.kind !== 'queue' && !r.connected && html` <button class="small danger" onClick=${() => forget(r)}>Forget …</button>`}` },
+    buttons_column((r) => r.name, (r) => [['Move …', () => move(r)], r.kind !== 'queue' && !r.connected && ['Forget …', () => forget(r), true]]),
   ];
   return html`<${List} what="readers" path=${path`queues/${q.vhost}/${q.name}/readers`} columns=${columns} row_key=${place} sort="lag" reverse
     empty="The stream has no named readers or fed queues. A consumer with x-stream-automatic-offset-tracking is the first, and a queue with x-stream-source the second." />`;

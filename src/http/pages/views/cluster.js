@@ -6,7 +6,7 @@ import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Badge, Empty, Facts, Figure, Figures, Loaded, Name, Panel } from '../js/parts.js';
-import { Rows } from '../js/table.js';
+import { Rows, buttons_column } from '../js/table.js';
 
 /** A node stays in the in-sync set for a while after it has failed. */
 const can_take_over = (member) => member.role !== 'leader' && member.in_sync && member.running && member.connected;
@@ -35,8 +35,7 @@ function Members({ status }) {
     { key: 'address', label: 'Address', cell: (m) => m.address || DASH },
     { key: 'version', label: 'Version', cell: (m) => m.version || DASH },
     { key: 'commit', label: 'Commit', cell: (m) => m.commit || DASH },
-    { key: 'act', label: '', num: true, cell: (m) => (may().administrator && can_take_over(m) ? html`<span class="acts">
-        <button class="small" aria-label="Hand over to ${m.name}" onClick=${() => hand_over(m)}>Hand over …</button></span>` : '') },
+    buttons_column((m) => `to ${m.name}`, (m) => may().administrator && can_take_over(m) && [['Hand over …', () => hand_over(m)]]),
   ];
   return html`<${Panel} title="Members"><${Rows} label="members" columns=${columns} rows=${status.members} row_key=${(m) => m.name} /><//>`;
 }

@@ -14,10 +14,10 @@ import { CHANNEL_COLUMNS } from './channels.js';
 import { ConnectionState, client_of } from './connections.js';
 
 function Close({ name }) {
-  const [values, change] = useForm({ reason: '' });
+  const [values, , field] = useForm({ reason: '' });
   return html`
     <${Change} live danger action="Close connection" request=${() => to_delete(query(path`connections/${name}`, values))}>
-      <${Text} label="Reason (sent to the client)" value=${values.reason} onChange=${(reason) => change({ reason })} />
+      <${Text} label="Reason (sent to the client)" ...${field('reason')} />
     <//>`;
 }
 

@@ -2,9 +2,9 @@
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
-import { Badge, Bytes, Count, Name, Time, user_of } from '../js/parts.js';
+import { Badge, Bytes, Name, Time, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, VHOST_COLUMN, count_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { may, vhost_header } from '../js/api.js';
 
@@ -21,10 +21,10 @@ const COLUMNS = [
   { key: 'name', label: 'Connection', sort: 'name', cell: (c) => html`<${Name} to=${link(['connections', c.name])}>${c.name}<//>` },
   { key: 'client', label: 'Client', cell: (c) => html`<span class="name">${client_of(c)}</span>` },
   { key: 'user', label: 'User', sort: 'user', cell: user_of },
-  { key: 'vhost', label: 'Vhost', sort: 'vhost', cell: (c) => html`<span class="name">${c.vhost}</span>` },
+  VHOST_COLUMN,
   { key: 'state', label: 'State', sort: 'state', cell: (c) => html`<${ConnectionState} of=${c} />` },
   { key: 'tls', label: 'TLS', wide: true, cell: (c) => (c.ssl ? c.ssl_protocol : html`<span class="quiet">none</span>`) },
-  { key: 'channels', label: 'Channels', sort: 'channels', num: true, cell: (c) => html`<${Count} of=${c.channels} />` },
+  count_column('channels', 'Channels'),
   { key: 'in', label: 'In /s', sort: 'recv_oct_details.rate', num: true, cell: (c) => oct_rate(c.recv_oct_details) },
   { key: 'out', label: 'Out /s', sort: 'send_oct_details.rate', num: true, cell: (c) => oct_rate(c.send_oct_details) },
   { key: 'since', label: 'Connected at', sort: 'connected_at', num: true, wide: true, cell: (c) => html`<${Time} at=${c.connected_at} />` },

@@ -4,9 +4,9 @@ import { value_text } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope } from '../js/live.js';
-import { Badge, Count, Name, QueueLink } from '../js/parts.js';
+import { Badge, Name, QueueLink } from '../js/parts.js';
 import { link } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, count_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 
 export const CONSUMER_COLUMNS = [
@@ -20,9 +20,9 @@ export const CONSUMER_COLUMNS = [
       ${c.exclusive && html`<${Badge} title="No other consumer may use this queue">exclusive<//>`}
       ${!c.ack_required && html`<${Badge} title="Messages are removed as soon as they are sent">no ack<//>`}
       ${c.active === false && html`<${Badge} title="It gets messages when the active consumer leaves">standby<//>`}</span>` },
-  { key: 'prefetch', label: 'Prefetch', sort: 'prefetch_count', num: true, title: '0 means no limit', cell: (c) => html`<${Count} of=${c.prefetch_count} />` },
+  count_column('prefetch_count', 'Prefetch', { title: '0 means no limit' }),
   { key: 'arguments', label: 'Arguments', wide: true, cell: (c) => html`<span class="name">${Object.entries(c.arguments ?? {}).map(([name, value]) => `${name}=${value_text(value)}`).join(', ')}</span>` },
-  { key: 'priority', label: 'Priority', sort: 'priority', num: true, wide: true, cell: (c) => html`<${Count} of=${c.priority} />` },
+  count_column('priority', 'Priority', { wide: true }),
 ];
 export const consumer_key = (c) => `${c.queue?.name} ${c.consumer_tag} ${c.channel_details?.name}`;
 

@@ -28,7 +28,7 @@ const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quoru
 const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention removes whole' };
 
 function DeclareQueue() {
-  const [v, change] = useForm({ vhost: own_vhost(), name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
+  const [v, change, field] = useForm({ vhost: own_vhost(), name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
   const [retry, set_retry] = useState({ ...SUGGESTED_RETRY, limit: '10' });
   const stream = v.type === 'stream';
@@ -47,17 +47,17 @@ function DeclareQueue() {
   return html`
     <${Change} action="Declare" request=${request}>
       <div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required is_name />
-        <${Vhost} value=${v.vhost} onChange=${(vhost) => change({ vhost })} />
+        <${Text} label="Name" ...${field('name')} required is_name />
+        <${Vhost} ...${field('vhost')} />
       </div>
-      <${Choice} label="Queue type" value=${v.type} onChange=${(type) => change({ type })} options=${TYPES} />
+      <${Choice} label="Queue type" ...${field('type')} options=${TYPES} />
       ${stream ? html`<div class="row two">
-        <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7d, 3M (months) or 1Y" value=${v.age} onChange=${(age) => change({ age })} />
-        <${Text} label="Keep at most, in MiB" placeholder="no limit" type="number" min="1" value=${v.mib} onChange=${(mib) => change({ mib })} />
+        <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7d, 3M (months) or 1Y" ...${field('age')} />
+        <${Text} label="Keep at most, in MiB" placeholder="no limit" type="number" min="1" ...${field('mib')} />
       </div>` : html`
-      <${Check} label="durable" hint="the queue and its persistent messages survive a restart" value=${v.durable} onChange=${(durable) => change({ durable })} />
-      <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" value=${v.auto_delete} onChange=${(auto_delete) => change({ auto_delete })} />
-      <${Text} label="Dead-letter queue" value=${v.dead} onChange=${(dead) => change({ dead })} is_name
+      <${Check} label="durable" hint="the queue and its persistent messages survive a restart" ...${field('durable')} />
+      <${Check} label="auto-delete" hint="deleted when its last consumer unsubscribes" ...${field('auto_delete')} />
+      <${Text} label="Dead-letter queue" ...${field('dead')} is_name
         hint="declare that queue separately; without one, a message that uses up its attempts is kept only for a while, in the trash" />
       <${Check} label="retries" hint="rejected messages are redelivered after a delay" value=${retries} onChange=${set_retries} />
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>

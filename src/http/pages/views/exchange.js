@@ -42,7 +42,7 @@ export function Bindings({ live, vhost, end, none }) {
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
 export function Bind({ vhost, from, to }) {
-  const [v, change] = useForm({ kind: 'queue', other: '', key: '', rows: [] });
+  const [v, change, field] = useForm({ kind: 'queue', other: '', key: '', rows: [] });
   const pair = { source: from ?? v.other, destination: to ?? v.other, destination_type: to !== undefined ? 'queue' : v.kind };
   const request = () => to_post(pair_path(vhost, pair), { routing_key: v.key, arguments: object_of(v.rows) });
   const kinds = to === undefined && v.kind === 'queue' ? path`queues/${vhost}` : path`exchanges/${vhost}`;
@@ -51,9 +51,9 @@ export function Bind({ vhost, from, to }) {
   return html`
     <${Change} action="Bind" request=${request}>
       <div class="row">
-        ${to === undefined && html`<${Choice} label="Destination type" value=${v.kind} onChange=${(kind) => change({ kind })} options=${[['queue', 'queue'], ['exchange', 'exchange']]} />`}
-        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} value=${v.other} onChange=${(other) => change({ other })} required is_name list="bind-names" />
-        <${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} hint="for a topic exchange, * matches one word and # matches zero or more" />
+        ${to === undefined && html`<${Choice} label="Destination type" ...${field('kind')} options=${[['queue', 'queue'], ['exchange', 'exchange']]} />`}
+        <${Text} label=${to === undefined ? 'Name' : 'From exchange'} ...${field('other')} required is_name list="bind-names" />
+        <${Text} label="Routing key" ...${field('key')} hint="for a topic exchange, * matches one word and # matches zero or more" />
       </div>
       <datalist id="bind-names">${offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
       <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({ rows })}

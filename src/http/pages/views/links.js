@@ -8,7 +8,7 @@ import { html } from '../js/lib.js';
 import { own_vhost, scope } from '../js/live.js';
 import { Ago, Badge, Count, Countdown, Name, QueueLink, Rate, Table, Tabs } from '../js/parts.js';
 import { go, link, route } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, buttons_column, count_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 
@@ -71,7 +71,7 @@ function LinkForm({ form, old }) {
   const shown = masked(old?.value ?? {});
   const fields = form.fields.flat().filter(([key, , more]) => !more.options || !(key in shown) || more.options.some(([option]) => option === shown[key]));
   const has_field = (key) => fields.some(([other]) => other === key);
-  const [v, change] = useForm({ vhost: old?.vhost ?? own_vhost(), name: old?.name ?? '', owner: old?.tarry_owner, texts: mapped(shown, (_, value) => value_text(value)),
+  const [v, change, field] = useForm({ vhost: old?.vhost ?? own_vhost(), name: old?.name ?? '', owner: old?.tarry_owner, texts: mapped(shown, (_, value) => value_text(value)),
     rows: rows_of(shown).filter(({ key, value }) => !has_field(key) && value !== form.defaults?.[key]).map((row) => (row.value === MASK ? { ...row, kind: 'auto' } : row)) });
   const request = () => {
     const typed = fields.filter(([key]) => v.texts[key]).map(([key, , more]) => [key,
@@ -82,8 +82,8 @@ function LinkForm({ form, old }) {
   return html`
     <${Change} action=${old ? 'Save' : 'Add'} request=${request}>
       ${old ? html`<p class="quiet">The link starts anew. ${MASK} stands for a secret, which stays unless you replace it.</p>` : html`<div class="row">
-        <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} required is_name />
-        <${Vhost} value=${v.vhost} onChange=${(vhost) => change({ vhost })} />
+        <${Text} label="Name" ...${field('name')} required is_name />
+        <${Vhost} ...${field('vhost')} />
       </div>`}
       <${OwnerField} value=${v.owner} change=${change} />
       ${form.fields.map((row, i) => html`<div class="row" key=${i}>${row.filter(([key]) => has_field(key)).map(([key, label, more]) => html`
@@ -123,15 +123,14 @@ const shovel_end = (s, word, side) => html`<${End} word=${word} vhost=${s.vhost}
 const in_vhost = (row) => row.vhost !== '/' && html` <span class="below">in <${Name}>${row.vhost}<//></span>`;
 export const name_of = (row) => html`<${Name}>${row.name}<//>${in_vhost(row)}`;
 export const owner_of = (l) => l.owner && html`<${Below}>with the rights of <${Name}>${l.owner}<//><//>`;
-const counter = (key, label, title) => ({ key, label, title, sort: key, num: true, cell: (l) => html`<${Count} of=${l[key]} />` });
 const FIGURES = [
   { key: 'state', label: 'State', sort: 'health', cell: (l) => html`<${State} of=${l} />` },
-  { ...counter('forwarded', 'Moved', 'Messages that the target has accepted'),
+  { ...count_column('forwarded', 'Moved', { title: 'Messages that the target has accepted' }),
     cell: (l) => html`<${Count} of=${l.forwarded} />${l.last_message_at && html`<${Below}>${l.rate >= 0.005 ? html`<${Rate} of=${l.rate} />/s` : html`<${Ago} at=${l.last_message_at} />`}<//>`}` },
-  { ...counter('backlog', 'Backlog', 'Messages that are ready or waiting in its source queue'), has: (l) => l.backlog !== null },
-  counter('pending', 'Pending', 'Messages that the link has taken and not yet settled'),
-  counter('returned', 'Returned', 'Attempts that the target returned, nacked or failed'),
-  counter('refused', 'Refused', 'Messages that the target will never accept')];
+  { ...count_column('backlog', 'Backlog', { title: 'Messages that are ready or waiting in its source queue' }), has: (l) => l.backlog !== null },
+  count_column('pending', 'Pending', { title: 'Messages that the link has taken and not yet settled' }),
+  count_column('returned', 'Returned', { title: 'Attempts that the target returned, nacked or failed' }),
+  count_column('refused', 'Refused', { title: 'Messages that the target will never accept' })];
 
 /** The parameter has the password, which does not belong on a screen. */
 const without_login = (uri) => [uri].flat().map((one) => String(one).replace(/^(\w+:\/\/)[^/]*@/, '$1').replace(/\?.*/s, '')).join(', ');
@@ -141,10 +140,9 @@ export const resume_all = (l) => confirm_change('Resume all links and schedules?
 const own_actions = (component, row, form_of) => {
   const at = path`parameters/${component}/${row.vhost}/${row.name}`;
   return [['Edit …', () => edit(`Edit ${row.name}`, at, (old) => html`<${LinkForm} form=${form_of(old.value)} old=${old} />`)],
-    ['Delete …', () => confirm_change(`Delete ${row.name}?`, 'Delete', to_delete(at))]];
+    ['Delete …', () => confirm_change(`Delete ${row.name}?`, 'Delete', to_delete(at)), true]];
 };
 
-/** An action is [label, function]. */
 const TABS = {
   '': { label: 'Shovels and webhooks', what: 'shovels', base: 'shovels', sort: 'name', subject: (s) => `shovel ${s.name}`,
     columns: [{ key: 'name', label: 'Shovel', sort: 'name', cell: (s) => html`${name_of(s)}${shovel_end(s, 'from', 'src')}${shovel_end(s, 'to', 'dest')}${owner_of(s)}` }, ...FIGURES],
@@ -173,9 +171,7 @@ export function Links() {
   const now = Object.hasOwn(TABS, search.tab) ? search.tab : '';
   const tab = TABS[now];
   const add_link = (form) => add(form.title, html`<${LinkForm} form=${form} />`).then((answers) => answers && form.tab !== now && go(['links'], { tab: form.tab }));
-  const actions = (row) => [row.paused_as_copy && ['Resume all …', () => resume_all(row)], ...tab.actions(row)].filter(Boolean);
-  const buttons = { key: 'act', label: '', num: true, cell: (row) => html`<span class="acts">${actions(row).map(([label, run]) => html`
-    <button key=${label} class="small ${label === 'Delete …' ? 'danger' : ''}" aria-label="${label.replace(' …', '')} ${tab.subject(row)}" onClick=${run}>${label}</button>`)}</span>` };
+  const buttons = buttons_column(tab.subject, (row) => [row.paused_as_copy && ['Resume all …', () => resume_all(row)], ...tab.actions(row)]);
   return html`
     <${Title} tools=${may().policymaker && Object.values(FORMS).map((form) => html`<button key=${form.title} onClick=${() => add_link(form)}>${form.title} …</button>`)}>Links<//>
     <${Tabs} tabs=${Object.entries(TABS).filter(([, { tag }]) => !tag || may()[tag]).map(([key, { label }]) => [key, label])} now=${now} at=${(key) => link(['links'], { tab: key })} />

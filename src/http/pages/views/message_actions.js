@@ -54,18 +54,18 @@ function taken_of(filter, matched) {
 
 function Action({ action, names, filter, matched }) {
   const verb = verb_of(action, matched);
-  const [v, change] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
+  const [v, , field] = useForm({ rate: '', fresh: matched.waiting === 0, delay: '30m' });
   const is_mixed = matched.waiting > 0 && sum_of(matched, GIVEN_UP) > 0;
   const options = { postpone: { delay: v.delay }, retry: { rate: v.rate.trim() || undefined, reset_budget: is_mixed && !v.fresh ? undefined : v.fresh } }[action];
   return html`
     <${Change} live action=${with_count(verb)} danger=${ACTIONS[action].danger} ready=${counted_in}
       request=${() => names.map((name) => to_post(path`messages/${name}/${action}`, { filter, ...options }))}>
       ${action === 'retry' && html`
-        <${Text} label="Rate" placeholder="no limit" value=${v.rate} onChange=${(rate) => change({ rate })}
+        <${Text} label="Rate" placeholder="no limit" ...${field('rate')}
           hint="Messages per second, or such as 100/m. A limit spares a service that has only just recovered.${names.length > 1 ? ' It applies to each vhost.' : ''}" />
         ${verb === 'Retry' && html`<${Check} label=${is_mixed ? 'Give the waiting messages a fresh budget too' : 'Give a fresh budget of attempts'}
-          value=${v.fresh} onChange=${(fresh) => change({ fresh })} />`}`}
-      ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h, counted from now." required value=${v.delay} onChange=${(delay) => change({ delay })} />`}
+          ...${field('fresh')} />`}`}
+      ${action === 'postpone' && html`<${Text} label="Postpone for" hint="A duration such as 30m or 2h, counted from now." required ...${field('delay')} />`}
     <//>`;
 }
 

@@ -5,8 +5,8 @@ import { sample_query } from '../js/history.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Count, Empty, Facts, Figure, Figures, LeftOut, Loaded, Panel, QueueLink, Tally, count_in } from '../js/parts.js';
-import { Rows } from '../js/table.js';
+import { Empty, Facts, Figure, Figures, LeftOut, Loaded, Panel, QueueLink, Tally, count_in } from '../js/parts.js';
+import { Rows, count_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { Attention } from './attention.js';
 import { Definitions } from '../rules/definitions.js';
@@ -17,8 +17,8 @@ import { LastDay } from './timeline.js';
 
 const BACKLOG = [
   { key: 'name', label: 'Queue', cell: (q) => html`<${QueueLink} vhost=${q.vhost} name=${q.name} />` },
-  { key: 'ready', label: 'Ready', num: true, cell: (q) => html`<${Count} of=${q.ready} />` },
-  { key: 'consumers', label: 'Consumers', num: true, always: true, cell: (q) => html`<${Count} of=${q.consumers} />` }];
+  count_column('ready', 'Ready'),
+  count_column('consumers', 'Consumers', { always: true })];
 
 function Backlog({ vhost, failures }) {
   const [, stored] = dead_letter_counts(failures);

@@ -32,11 +32,11 @@ export const MessageFields = ({ values: v, change, ...more }) => html`
 
 /** With `queue` the message goes to that queue, through the default exchange. */
 export function Publish({ vhost, exchange, queue }) {
-  const [v, change] = useForm({ key: queue ?? '', ...message_texts() });
+  const [v, change, field] = useForm({ key: queue ?? '', ...message_texts() });
   const request = () => to_post(path`exchanges/${vhost}/${exchange ?? 'amq.default'}/publish`, { routing_key: v.key, ...message_of(v) });
   return html`
     <${Change} action="Publish" request=${request}>
-      ${queue === undefined && html`<${Text} label="Routing key" value=${v.key} onChange=${(key) => change({ key })} maxlength="255" />`}
+      ${queue === undefined && html`<${Text} label="Routing key" ...${field('key')} maxlength="255" />`}
       <${MessageFields} values=${v} change=${change} rows="6" data-first />
     <//>`;
 }

@@ -9,11 +9,11 @@ import { Countdown, Facts, Panel } from '../js/parts.js';
 
 /** Asks for one duration, which may be empty. */
 function DurationForm({ action, about, label, hint, initial = '', request }) {
-  const [v, change] = useForm({ text: initial });
+  const [v, , field] = useForm({ text: initial });
   return html`
     <${Change} action=${action} request=${() => request(v.text.trim())}>
       <p>${about}</p>
-      <${Text} label=${label} hint=${hint} value=${v.text} onChange=${(text) => change({ text })}
+      <${Text} label=${label} hint=${hint} ...${field('text')}
         pattern=".*[a-zA-Z].*" title="A number with a unit, such as 30m" />
     <//>`;
 }

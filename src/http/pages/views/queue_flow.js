@@ -16,12 +16,12 @@ const queue_path = (q) => path`queues/${q.vhost}/${q.name}`;
 const tab_link = (q, search) => link(['queues', q.vhost, q.name], search);
 
 function Pause({ q }) {
-  const [v, change] = useForm({ note: '', length: '' });
+  const [v, , field] = useForm({ note: '', length: '' });
   return html`
     <${Change} live action="Pause" request=${() => to_put(`${queue_path(q)}/pause`, { note: v.note || undefined, ...filled_in({ duration: v.length }) })}>
       <p>The queue stops delivering, also after a restart. Publishes, acknowledgements, delays and TTLs go on.</p>
-      <${Text} label="Note" hint="optional; tells others why" value=${v.note} onChange=${(note) => change({ note })} />
-      <${Text} label="Duration" hint="such as 30m or 2h; empty: until somebody resumes it" value=${v.length} onChange=${(length) => change({ length })}
+      <${Text} label="Note" hint="optional; tells others why" ...${field('note')} />
+      <${Text} label="Duration" hint="such as 30m or 2h; empty: until somebody resumes it" ...${field('length')}
         pattern=".*[a-zA-Z].*" title="A number with a unit, such as 30m" />
     <//>`;
 }

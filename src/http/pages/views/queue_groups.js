@@ -5,9 +5,9 @@ import { Check, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Count, Empty, Loaded, Name } from '../js/parts.js';
+import { Badge, Empty, Loaded, Name } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
-import { Rows } from '../js/table.js';
+import { Rows, buttons_column, count_column } from '../js/table.js';
 import { useSettled, useStore } from '../js/use.js';
 import { filled_in } from './schedule.js';
 
@@ -33,7 +33,7 @@ const encoded_key = (group) => (group.key_base64
 const exception_text = (e) => [e?.paused && 'paused', e?.limit && `limit ${count(e.limit)}`, e?.rate && `rate ${e.rate}`].filter(Boolean).join(', ');
 
 function Exception({ at, exception, effective }) {
-  const [v, change] = useForm({ paused: exception?.paused ?? false, limit: String(exception?.limit ?? ''), rate: exception?.rate ?? '' });
+  const [v, , field] = useForm({ paused: exception?.paused ?? false, limit: String(exception?.limit ?? ''), rate: exception?.rate ?? '' });
   const request = () => {
     const wanted = { paused: v.paused, ...filled_in({ limit: v.limit, rate: v.rate }) };
     return wanted.paused || 'limit' in wanted || 'rate' in wanted ? to_put(at, wanted) : to_delete(at);
@@ -41,10 +41,10 @@ function Exception({ at, exception, effective }) {
   return html`
     <${Change} action="Apply" request=${request}>
       <p>These settings hold for this key even while it has no messages. An empty field keeps the value of the other groups.</p>
-      <${Check} label="paused" hint="the group delivers nothing" value=${v.paused} onChange=${(paused) => change({ paused })} />
+      <${Check} label="paused" hint="the group delivers nothing" ...${field('paused')} />
       <div class="row">
-        <${Text} label="Limit" hint="the most unacknowledged deliveries" value=${v.limit} onChange=${(limit) => change({ limit })} placeholder=${effective.group_limit ?? ''} />
-        <${Text} label="Rate" hint="such as 10/s or 1000/h burst 50" value=${v.rate} onChange=${(rate) => change({ rate })} placeholder=${effective.group_rate ?? ''} />
+        <${Text} label="Limit" hint="the most unacknowledged deliveries" ...${field('limit')} placeholder=${effective.group_limit ?? ''} />
+        <${Text} label="Rate" hint="such as 10/s or 1000/h burst 50" ...${field('rate')} placeholder=${effective.group_rate ?? ''} />
       </div>
     <//>`;
 }
@@ -64,13 +64,11 @@ export function QueueGroups({ vhost, name, flow, planned }) {
     { key: 'key', label: 'Key', cell: (g) => html`<${Name} to=${!g.key_base64 && g.key && link(['failures'], { vhost, stored_in: name, group: g.key, state: 'any' })}>${g.key}<//>
       ${g.key_base64 && html` <${Badge} kind="given" title="The key is not UTF-8">base64 ${g.key_base64}<//>`}` },
     { key: 'state', label: 'State', cell: (g) => html`<${Badge} kind=${STATES[g.state][0]} title=${STATES[g.state][1]}>${STATES[g.state][2] ?? g.state}<//>` },
-    { key: 'ready', label: 'Ready', num: true, always: true, cell: (g) => html`<${Count} of=${g.ready} />` },
-    { key: 'unacked', label: 'Unacked', num: true, cell: (g) => html`<${Count} of=${g.unacked} />` },
-    { key: 'waiting', label: planned > 0 ? 'Waiting or planned' : 'Waiting', num: true, cell: (g) => html`<${Count} of=${g.delayed} />` },
+    count_column('ready', 'Ready', { always: true }),
+    count_column('unacked', 'Unacked'),
+    count_column('delayed', planned > 0 ? 'Waiting or planned' : 'Waiting'),
     { key: 'exception', label: 'Own settings', cell: (g) => exception_text(g.exception) },
-    { key: 'act', label: '', num: true, cell: (g) => html`<span class="acts">
-        <button class="small" aria-label="Pause or limit ${g.key}" onClick=${() => change(g)}>Pause or limit …</button>
-        <button class="small danger" aria-label="Purge ${g.key}" onClick=${() => purge(g)}>Purge …</button></span>` },
+    buttons_column((g) => g.key, (g) => [['Pause or limit …', () => change(g)], ['Purge …', () => purge(g), true]]),
   ];
   return html`
     <div class="toolbar">

@@ -22,7 +22,7 @@ const MODES = [
 const VERBS = { ack_requeue_false: 'Remove', reject_requeue_true: 'Reject', reject_requeue_false: 'Dead-letter' };
 
 function Get({ vhost, name, q }) {
-  const [v, change] = useForm({ count: '10', mode: 'ack_requeue_true', encoding: 'auto' });
+  const [v, , field] = useForm({ count: '10', mode: 'ack_requeue_true', encoding: 'auto' });
   const [got, set_got] = useState(null);
   const [busy, set_busy] = useState(false);
   const verb = VERBS[v.mode];
@@ -38,9 +38,9 @@ function Get({ vhost, name, q }) {
   return html`
     <${Panel} title="Get messages">
       <form class="inline" onSubmit=${get}>
-        <${Text} label="How many" type="number" min="1" max="1000" value=${v.count} onChange=${(n) => change({ count: n })} required />
-        <${Choice} label="Action" value=${v.mode} onChange=${(mode) => change({ mode })} options=${MODES} />
-        <${Choice} label="Payload" value=${v.encoding} onChange=${(encoding) => change({ encoding })} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
+        <${Text} label="How many" type="number" min="1" max="1000" ...${field('count')} required />
+        <${Choice} label="Action" ...${field('mode')} options=${MODES} />
+        <${Choice} label="Payload" ...${field('encoding')} options=${[['auto', 'as text if possible'], ['base64', 'as base64']]} />
         <button class="primary" disabled=${busy && !verb}>${verb ? 'Get …' : 'Get'}</button>
       </form>
       <p class="quiet">Gets the oldest ready messages (${count(q.messages_ready)} ready).${q.messages_waiting > 0 && ' Messages waiting for retry are in the Waiting tab.'}</p>

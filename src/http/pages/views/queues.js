@@ -8,7 +8,7 @@ import { html, useState } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
 import { Badge, LeftOut, Name, QueueFeatures, QueueLink } from '../js/parts.js';
 import { link, route, search_for } from '../js/route.js';
-import { List } from '../js/table.js';
+import { List, VHOST_COLUMN } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
 import { declare_queue } from './declare_queue.js';
@@ -71,7 +71,7 @@ function columns_of([dead, stored], attention) {
   const layers = (q) => [[stored(q) > ready(q) ? 'dead' : 'ready', q.messages_ready_details], ['waiting', q.messages_waiting_details]];
   return [
     { key: 'name', label: 'Queue', sort: 'name', cell: (q) => html`<${Subject} q=${q} attention=${attention} stored=${stored(q)} />` },
-    { key: 'vhost', label: 'Vhost', sort: 'vhost', has: (q) => q.vhost !== (scope.read() || '/'), cell: (q) => html`<${Name}>${q.vhost}<//>` },
+    { ...VHOST_COLUMN, has: (q) => q.vhost !== (scope.read() || '/') },
     { key: 'policy', label: 'Policy', sort: 'policy', ...only_if_sorted, cell: (q) => html`<${Name}>${q.policy}<//>` },
     { key: 'chart', label: 'Backlog', title: 'Ready and waiting messages in the last ten minutes',
       has: (q) => q.type !== 'stream' && layers(q).some(([, details]) => details?.avg > 0), cell: (q) => html`<${SmallChart} layers=${layers(q)} />` },

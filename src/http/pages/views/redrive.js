@@ -6,8 +6,8 @@ import { count, many, rate, visible } from '../js/format.js';
 import { Check, Choice, Text, exact, useForm } from '../js/form.js';
 import { html, keep, useEffect, useRef, useState } from '../js/lib.js';
 import { useLive } from '../js/live.js';
-import { Badge, Count, Countdown, Empty, Loaded, Name, QueueLink, Time } from '../js/parts.js';
-import { Rows } from '../js/table.js';
+import { Badge, Countdown, Empty, Loaded, Name, QueueLink, Time } from '../js/parts.js';
+import { Rows, count_column } from '../js/table.js';
 import { causes_path } from './causes.js';
 import { Filter, STORED_HIDDEN, filter_of } from './message_filter.js';
 import { Point, point_of } from '../streams/point.js';
@@ -26,7 +26,7 @@ const trash_of = (filter) => (['dropped', 'discarded'].includes(String(filter?.s
 
 /** With `replay`, the queue is a stream, and the form begins with its `from` and `filter`. */
 export function RedriveFrom({ vhost, queue, filter, replay, children }) {
-  const [v, change] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true, from: replay?.from ?? '', to: '', exchange: '', key: '' });
+  const [v, , field] = useForm({ where: 'named', target: '', limit: '', rate: '', reset: true, from: replay?.from ?? '', to: '', exchange: '', key: '' });
   const [own, change_own] = useForm(replay?.filter ?? {});
   const names = useLive(path`queues/${vhost}` + '?page=1&page_size=500&columns=name', { every: false });
   const here = path`queues/${vhost}/${queue}/${replay ? 'replay' : 'redrive'}`;
@@ -39,20 +39,20 @@ export function RedriveFrom({ vhost, queue, filter, replay, children }) {
     <${Change} live action=${with_count(replay ? 'Replay' : 'Move')} ready=${counted_in} request=${() => (body.target || body.exchange ? to_post(here, body) : null)}>
       ${children}
       ${replay && html`<div class="row two">
-        <${Point} label="From" placeholder="first" value=${v.from} onChange=${(from) => change({ from })} />
-        <${Point} label="Until" placeholder="the present end" hint="in the same forms" value=${v.to} onChange=${(to) => change({ to })} /></div>`}
+        <${Point} label="From" placeholder="first" ...${field('from')} />
+        <${Point} label="Until" placeholder="the present end" hint="in the same forms" ...${field('to')} /></div>`}
       <div class="row two">
-        <${Choice} label="To" value=${v.where} onChange=${(where) => change({ where })} options=${[['named', 'another queue'], ['origin', 'the queue in which each died'], ...(replay ? [['exchange', 'an exchange']] : [])]} />
-        ${v.where === 'exchange' && html`<${Text} label="Target exchange" is_name value=${v.exchange} onChange=${(exchange) => change({ exchange })} required />
-          <${Text} label="With the routing key" placeholder="each message's own" value=${v.key} onChange=${(key) => change({ key })} />`}
-        ${v.where === 'named' && html`<${Text} label="Target queue" is_name value=${v.target} onChange=${(target) => change({ target })} required list="redrive-names" />
+        <${Choice} label="To" ...${field('where')} options=${[['named', 'another queue'], ['origin', 'the queue in which each died'], ...(replay ? [['exchange', 'an exchange']] : [])]} />
+        ${v.where === 'exchange' && html`<${Text} label="Target exchange" is_name ...${field('exchange')} required />
+          <${Text} label="With the routing key" placeholder="each message's own" ...${field('key')} />`}
+        ${v.where === 'named' && html`<${Text} label="Target queue" is_name ...${field('target')} required list="redrive-names" />
           <datalist id="redrive-names">${(names.data?.items ?? []).map((q) => q.name).filter((name) => name !== queue && !name.startsWith('amq.retry-')).map((name) => html`<option key=${name} value=${name} />`)}</datalist>`}
       </div>
       <div class="row two">
-        <${Text} label="Message limit" type="number" min="1" value=${v.limit} onChange=${(most) => change({ limit: most })} placeholder="all" />
-        <${Text} label="Rate" hint="messages per second, or such as 100/m" value=${v.rate} onChange=${(r) => change({ rate: r })} placeholder="no limit" />
+        <${Text} label="Message limit" type="number" min="1" ...${field('limit')} placeholder="all" />
+        <${Text} label="Rate" hint="messages per second, or such as 100/m" ...${field('rate')} placeholder="no limit" />
       </div>
-      <${Check} label="Give a fresh budget of attempts" value=${v.reset} onChange=${(reset) => change({ reset })} />
+      <${Check} label="Give a fresh budget of attempts" ...${field('reset')} />
       ${!filter && html`<${Filter} values=${own} change=${change_own} brief hidden=${STORED_HIDDEN} state="dead" />`}
     <//>`;
 }
@@ -123,8 +123,8 @@ export function Redrives() {
     { key: 'queue', label: 'From', cell: (r) => (r.vhost ? html`${trash_of(r.filter)}<${QueueLink} vhost=${r.vhost} name=${r.queue} />${r.from !== undefined && html` <span class="quiet">replay from ${r.from} to ${r.to}</span>`}` : html`<${Name}>${r.queue}<//>`) },
     { key: 'target', label: 'To', cell: (r) => html`<${Name}>${r.target === 'origin' ? 'original queues' : r.target ?? `exchange ${r.exchange || '(default)'}`}<//>` },
     { key: 'state', label: 'State', cell: (r) => html`<${Badge} kind=${state_kind(r)}>${r.state}<//> ${r.reason !== r.state && html`<span class="quiet name">${visible(r.reason)}</span>`}` },
-    { key: 'moved', label: 'Moved', num: true, cell: (r) => html`<${Count} of=${r.moved} />` },
-    { key: 'skipped', label: 'Skipped', num: true, title: 'Messages that do not match the filter, have no target, or whose job was cancelled or replaced after it had failed', cell: (r) => html`<${Count} of=${r.skipped} />` },
+    count_column('moved', 'Moved'),
+    count_column('skipped', 'Skipped', { title: 'Messages that do not match the filter, have no target, or whose job was cancelled or replaced after it had failed' }),
     { key: 'failed', label: 'Refused', num: true, title: 'Messages that the target refused; they stay in the source queue', cell: (r) => html`<span class=${r.failed ? 'bad' : 'zero'}>${count(r.failed)}</span>` },
     { key: 'rate', label: 'Limit /s', num: true, wide: true, cell: (r) => (r.rate === null ? 'no limit' : rate(r.rate)) },
     { key: 'begun', label: 'Started', num: true, cell: (r) => html`<${Countdown} at=${r.started_at} />` },

@@ -8,7 +8,7 @@ import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { own_vhost, useLive } from '../js/live.js';
 import { Badge, Empty, Loaded, Name } from '../js/parts.js';
-import { List, Rows } from '../js/table.js';
+import { List, Rows, VHOST_COLUMN, buttons_column } from '../js/table.js';
 import { RecentChanges } from './timeline.js';
 
 const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all connections and the totals of all vhosts; queues need permissions'], ['policymaker', 'can manage policies in the user\'s vhosts'],
@@ -17,13 +17,13 @@ const TAGS = [['administrator', 'full access'], ['monitoring', 'can view all con
 const VHOSTS_SHOWN = 10;
 
 function Edit({ user }) {
-  const [v, change] = useForm({ name: user?.name ?? '', password: '', tags: user?.tags ?? [] });
+  const [v, change, field] = useForm({ name: user?.name ?? '', password: '', tags: user?.tags ?? [] });
   const request = () => to_put(path`users/${v.name}`, { tags: v.tags, ...v.password ? { password: v.password } : { keep_password: Boolean(user) } });
   const toggle = (tag, on) => change({ tags: on ? [...v.tags, tag] : v.tags.filter((t) => t !== tag) });
   return html`
     <${Change} action=${user ? 'Save' : 'Add'} request=${request}>
-      <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} is_name required disabled=${Boolean(user)} />
-      <${Text} label="Password" type="password" autocomplete="new-password" value=${v.password} onChange=${(password) => change({ password })}
+      <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(user)} />
+      <${Text} label="Password" type="password" autocomplete="new-password" ...${field('password')}
         hint=${user ? 'leave empty to keep the current password' : 'leave empty to disable password login'} />
       <fieldset class="inset"><legend>Tags</legend>
         ${TAGS.map(([tag, hint]) => html`<${Check} key=${tag} label=${tag} hint=${hint} value=${v.tags.includes(tag)} onChange=${(on) => toggle(tag, on)} />`)}
@@ -33,15 +33,15 @@ function Edit({ user }) {
 }
 
 function EditPermission({ user, old }) {
-  const [{ vhost, ...v }, change] = useForm({ vhost: old?.vhost ?? own_vhost(), configure: old?.configure ?? '.*', write: old?.write ?? '.*', read: old?.read ?? '.*' });
+  const [{ vhost, ...v }, , field] = useForm({ vhost: old?.vhost ?? own_vhost(), configure: old?.configure ?? '.*', write: old?.write ?? '.*', read: old?.read ?? '.*' });
   return html`
     <${Change} action=${old ? 'Save' : 'Grant'} request=${() => to_put(path`permissions/${vhost}/${user}`, v)}>
-      <${Vhost} value=${vhost} onChange=${(to) => change({ vhost: to })} disabled=${Boolean(old)} />
+      <${Vhost} ...${field('vhost')} disabled=${Boolean(old)} />
       <p class="hint">Regular expressions that match queue and exchange names. Use .* for all, or leave empty for none.</p>
       <div class="row three">
-        <${Text} label="Configure" value=${v.configure} onChange=${(configure) => change({ configure })} hint="declare, delete" />
-        <${Text} label="Write" value=${v.write} onChange=${(write) => change({ write })} hint="publish, bind a queue" />
-        <${Text} label="Read" value=${v.read} onChange=${(read) => change({ read })} hint="consume, get, purge" />
+        <${Text} label="Configure" ...${field('configure')} hint="declare, delete" />
+        <${Text} label="Write" ...${field('write')} hint="publish, bind a queue" />
+        <${Text} label="Read" ...${field('read')} hint="consume, get, purge" />
       </div>
     <//>`;
 }
@@ -53,12 +53,12 @@ function Permissions({ user }) {
   const form = (old) => html`<${EditPermission} user=${user} old=${old} />`;
   const mono = (text) => html`<span class="mono name">${text === '' ? '(none)' : text}</span>`;
   const columns = [
-    { key: 'vhost', label: 'Vhost', cell: (p) => html`<${Name}>${p.vhost}<//>` },
+    VHOST_COLUMN,
     { key: 'configure', label: 'Configure', cell: (p) => mono(p.configure) },
     { key: 'write', label: 'Write', cell: (p) => mono(p.write) },
     { key: 'read', label: 'Read', cell: (p) => mono(p.read) },
-    { key: 'act', label: '', num: true, cell: (p) => html`<span class="acts"><button class="small" aria-label="Change in ${p.vhost}" onClick=${() => edit(`Change the permissions of ${user}`, here(p), form)}>Change …</button>
-        <button class="small danger" aria-label="Revoke in ${p.vhost}" onClick=${() => confirm_change('Revoke these permissions?', 'Revoke', to_delete(here(p)))}>Revoke …</button></span>` },
+    buttons_column((p) => `in ${p.vhost}`, (p) => [['Change …', () => edit(`Change the permissions of ${user}`, here(p), form)],
+      ['Revoke …', () => confirm_change('Revoke these permissions?', 'Revoke', to_delete(here(p))), true]]),
   ];
   return html`<${Loaded} live=${live}>${(list) => html`
     ${list.length === 0 ? html`<${Empty}>${user} has no permissions in any vhost.<//>` : html`<${Rows} label="Permissions" columns=${columns} rows=${list} row_key=${(p) => p.vhost} />`}
@@ -77,9 +77,8 @@ export function Users() {
       return html`<span class="name">${u.vhosts.slice(0, VHOSTS_SHOWN).join(', ')}</span>${more > 0 && html` <span class="quiet">and ${count(more)} more</span>`}`;
     } },
     { key: 'password', label: 'Password', cell: (u) => (u.has_password ? 'set' : html`<span class="quiet">none</span>`) },
-    { key: 'act', label: '', num: true, cell: (u) => html`<span class="acts"><button class="small" aria-label="Permissions of ${u.name}" onClick=${() => rights(u)}>Permissions …</button>
-        <button class="small" aria-label="Change ${u.name}" onClick=${() => edit(`User ${u.name}`, path`users/${u.name}`, form)}>Change …</button>
-        <button class="small danger" aria-label="Delete ${u.name}" onClick=${() => confirm_change(`Delete user ${u.name}?`, 'Delete', to_delete(path`users/${u.name}`))}>Delete …</button></span>` },
+    buttons_column((u) => u.name, (u) => [['Permissions …', () => rights(u)], ['Change …', () => edit(`User ${u.name}`, path`users/${u.name}`, form)],
+      ['Delete …', () => confirm_change(`Delete user ${u.name}?`, 'Delete', to_delete(path`users/${u.name}`)), true]]),
   ];
   return html`
     <${Title} tools=${html`<button onClick=${() => add('Add a user', form())}>Add a user …</button>`}>Users<//>

@@ -6,28 +6,28 @@ import { Text, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { scope, useLive } from '../js/live.js';
-import { Badge, Count, Rate } from '../js/parts.js';
-import { List } from '../js/table.js';
+import { Badge } from '../js/parts.js';
+import { List, buttons_column, count_column, rate_column } from '../js/table.js';
 import { useStore } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 
 const LIMITS = { 'max-queues': 'Maximum queues', 'max-connections': 'Maximum connections' };
 
 function Edit({ vhost }) {
-  const [v, change] = useForm({ name: vhost?.name ?? '', description: vhost?.description ?? '' });
+  const [v, , field] = useForm({ name: vhost?.name ?? '', description: vhost?.description ?? '' });
   return html`
     <${Change} action=${vhost ? 'Save' : 'Add'} request=${() => to_put(path`vhosts/${v.name}`, { description: v.description })}>
-      <${Text} label="Name" value=${v.name} onChange=${(name) => change({ name })} is_name required disabled=${Boolean(vhost)} />
-      <${Text} label="Description" value=${v.description} onChange=${(description) => change({ description })} />
+      <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(vhost)} />
+      <${Text} label="Description" ...${field('description')} />
       ${!vhost && html`<p class="hint">Other users need permissions in it, which you grant under Users.</p>`}
     <//>`;
 }
 
 function EditLimit({ here, label, old }) {
-  const [v, change] = useForm({ most: old >= 0 ? String(old) : '' });
+  const [v, , field] = useForm({ most: old >= 0 ? String(old) : '' });
   return html`
     <${Change} action="Save" request=${() => (v.most === '' ? to_delete(here) : to_put(here, { value: Number(v.most) }))}>
-      <${Text} label=${label} type="number" min="0" max="2147483647" value=${v.most} onChange=${(most) => change({ most })} placeholder="no limit" />
+      <${Text} label=${label} type="number" min="0" max="2147483647" ...${field('most')} placeholder="no limit" />
     <//>`;
 }
 
@@ -48,13 +48,13 @@ export function Vhosts() {
     { key: 'name', label: 'Vhost', sort: 'name', cell: (v) => html`<button class="plain name" title="Show only this vhost on all pages" onClick=${() => { scope.write(v.name); location.hash = '#/'; }}>${v.name}</button>
         ${shown === v.name && html` <${Badge} kind="good">selected<//>`}` },
     { key: 'description', label: 'Description', cell: (v) => html`<span class="name">${v.description ?? ''}</span>` },
-    { key: 'ready', label: 'Ready', sort: 'messages_ready', num: true, cell: (v) => html`<${Count} of=${v.messages_ready} />` },
-    { key: 'unacked', label: 'Unacked', sort: 'messages_unacknowledged', num: true, cell: (v) => html`<${Count} of=${v.messages_unacknowledged} />` },
-    { key: 'in', label: 'In /s', sort: 'message_stats.publish_details.rate', num: true, cell: (v) => html`<${Rate} of=${v.message_stats?.publish_details?.rate ?? 0} />` },
-    { key: 'out', label: 'Out /s', sort: 'message_stats.deliver_get_details.rate', num: true, cell: (v) => html`<${Rate} of=${v.message_stats?.deliver_get_details?.rate ?? 0} />` },
+    count_column('messages_ready', 'Ready'),
+    count_column('messages_unacknowledged', 'Unacked'),
+    rate_column('publish', 'In /s'),
+    rate_column('deliver_get', 'Out /s'),
     { key: 'limits', label: 'Limits', cell: (v) => limits && html`<${Limits} vhost=${v.name} values=${limits.find((one) => one.vhost === v.name)?.value} />` },
-    { key: 'act', label: '', num: true, cell: (v) => may().administrator && html`<span class="acts"><button class="small" aria-label="Change ${v.name}" onClick=${() => edit(`Vhost ${v.name}`, path`vhosts/${v.name}`, form)}>Change …</button>
-        <button class="small danger" aria-label="Delete ${v.name}" onClick=${() => confirm_change(`Delete vhost ${v.name}?`, 'Delete', to_delete(path`vhosts/${v.name}`))}>Delete …</button></span>` },
+    buttons_column((v) => v.name, (v) => may().administrator && [['Change …', () => edit(`Vhost ${v.name}`, path`vhosts/${v.name}`, form)],
+      ['Delete …', () => confirm_change(`Delete vhost ${v.name}?`, 'Delete', to_delete(path`vhosts/${v.name}`)), true]]),
   ];
   return html`
     <${Title} tools=${may().administrator && html`<button onClick=${() => add('Add a vhost', form())}>Add a vhost …</button>`}>Vhosts<//>
