@@ -14,10 +14,12 @@
 namespace tarry {
 namespace {
 
-using Limit = std::optional<uint64_t>;
-using Cause = Departure::Cause;
+using LimitInForce = std::optional<uint64_t>;
+using DepartureCause = Departure::Cause;
 
-bool is_lower(const Limit& to, const Limit& from) { return to && (!from || *to < *from); }
+bool is_lower(const LimitInForce& to, const LimitInForce& from) {
+  return to && (!from || *to < *from);
+}
 bool has_length_limit(const QueueSettings& of) { return of.max_length || of.max_length_bytes; }
 bool drops_head(const QueueSettings& of) {
   return has_length_limit(of) && of.overflow == Overflow::drop_head;
@@ -67,7 +69,8 @@ class RiskList {
     };
     found_.push_back(key + (" would be " + shown(to)) + " instead of " + shown(from) + end);
   }
-  void add_if_lower(const char* key, const Limit& from, const Limit& to, const char* end = "") {
+  void add_if_lower(const char* key, const LimitInForce& from, const LimitInForce& to,
+                    const char* end = "") {
     if (is_lower(to, from)) add(key, or_none(from), *to, end);
   }
 
@@ -96,7 +99,7 @@ class RiskList {
 
 // -- The messages that leave at once
 
-uint64_t above(uint64_t amount, const Limit& limit) {
+uint64_t above(uint64_t amount, const LimitInForce& limit) {
   return amount - std::min(amount, limit.value_or(amount));
 }
 
@@ -116,28 +119,28 @@ Departure overflow_of(const QueueSettings& settings, const QueueNumbers& now) {
   const uint64_t by_length = std::min(ready, above(ready + waiting, settings.max_length));
   const uint64_t by_bytes =
       messages_in(above(bytes + waiting_bytes, settings.max_length_bytes), ready, bytes);
-  return {by_bytes > 0 || waiting > 0 ? Cause::size : Cause::length, std::max(by_length, by_bytes),
-          ready};
+  return {by_bytes > 0 || waiting > 0 ? DepartureCause::size : DepartureCause::length,
+          std::max(by_length, by_bytes), ready};
 }
 
 /// A stream drops whole segments, and only it knows their sizes and ages.
 Departure retention_of(const QueueSettings& before, const QueueSettings& after,
                        const QueueNumbers& now, uint64_t now_ms) {
   const uint64_t held = now[Figure::stream_messages];
-  const auto exceeds = [](uint64_t amount, const Limit& from, const Limit& to) {
+  const auto exceeds = [](uint64_t amount, const LimitInForce& from, const LimitInForce& to) {
     return is_lower(to, from) && amount > *to;
   };
   const bool drops =
       exceeds(held, before.max_length, after.max_length) ||
       exceeds(now[Figure::stream_bytes], before.max_length_bytes, after.max_length_bytes) ||
       exceeds(above(now_ms, now[Figure::first_stored_ms]), before.max_age_ms, after.max_age_ms);
-  return {Cause::retention, drops ? held : 0, held};
+  return {DepartureCause::retention, drops ? held : 0, held};
 }
 
 Departure departure_of(const QueueSettings& before, const QueueSettings& after,
                        const QueueNumbers& now) {
   if (is_lower(after.expires_ms, before.expires_ms) && now[Figure::consumers] == 0)
-    return {Cause::expiry, now[Figure::messages], now[Figure::messages]};
+    return {DepartureCause::expiry, now[Figure::messages], now[Figure::messages]};
   // A queue may be over its present limits for a moment, which is not the change's doing.
   const Departure departure = overflow_of(after, now);
   return departure.count > overflow_of(before, now).count ? departure : Departure();
@@ -196,14 +199,14 @@ class FigureWatch final : public RemovalCount, public std::enable_shared_from_th
   struct Watched {
     std::shared_ptr<QueueHandle> handle;
     QueueSettings settings;
-    Cause cause;
+    DepartureCause cause;
     uint64_t expected, progress, dead_lettering;
   };
 
   /// Returns a figure that grows as messages leave for this cause.
-  static uint64_t progress_of(const QueueNumbers& now, Cause cause) {
-    if (cause == Cause::retention) return now[Figure::first_offset];
-    if (cause == Cause::expiry) return now[Figure::deleted_ms];
+  static uint64_t progress_of(const QueueNumbers& now, DepartureCause cause) {
+    if (cause == DepartureCause::retention) return now[Figure::first_offset];
+    if (cause == DepartureCause::expiry) return now[Figure::deleted_ms];
     return now.of_reason(Figure::dead_lettered, DeathReason::maxlen) +
            now.of_reason(Figure::dropped, DeathReason::maxlen);
   }
@@ -212,8 +215,8 @@ class FigureWatch final : public RemovalCount, public std::enable_shared_from_th
   static uint64_t removed_from(const Watched& queue, bool& is_done) {
     const QueueNumbers now = queue.handle->figures().read();
     const uint64_t progress = above(progress_of(now, queue.cause), queue.progress);
-    if (queue.cause == Cause::retention) return std::min(progress, queue.expected);
-    if (queue.cause == Cause::expiry)
+    if (queue.cause == DepartureCause::retention) return std::min(progress, queue.expected);
+    if (queue.cause == DepartureCause::expiry)
       return progress > 0 || queue.handle->gone() ? queue.expected : 0;
     if (overflow_of(queue.settings, now).count == 0 &&
         now[Figure::dead_lettering] <= queue.dead_lettering)
@@ -284,7 +287,7 @@ void add_risks(const Core& core, const QueueEntry& queue, const Vhost& routes,
   departure.vhost = identity.vhost;
   departure.queue = identity.name;
   departure.expires_ms = after.expires_ms.value_or(0);
-  departure.fate = fate_of(core, queue, routes, after, departure.cause == Cause::expiry);
+  departure.fate = fate_of(core, queue, routes, after, departure.cause == DepartureCause::expiry);
   departure.lost = lost_of(core, identity, departure, now);
   if (!out.removals) out.removals = std::make_shared<FigureWatch>(core);
   static_cast<FigureWatch&>(*out.removals).add(queue, after, now, departure);
