@@ -332,7 +332,7 @@ def test_H5_tarrymqctl_steers_shovels_and_webhooks(site: Site, tmp_path: Path) -
     contains(site.run("add_shovel", "none", status=REFUSED)[1], "src-queue")
     site.run("pause_shovel", "s")
     site.run("pause_shovel", "s", status=REFUSED)
-    until(lambda: re.search(r"^/ +s +terminated .* paused$", site.run("list_shovels")[0], re.M), "it is paused")
+    until(lambda: re.search(r"^/ +s +terminated .* paused +paused", site.run("list_shovels")[0], re.M), "it is paused")
     for command in "resume_shovel", "restart_shovel", "delete_shovel":
         site.run(command, "s")
     for command in "pause_shovel", "resume_shovel", "restart_shovel", "delete_shovel":
@@ -343,7 +343,7 @@ def test_H5_tarrymqctl_steers_shovels_and_webhooks(site: Site, tmp_path: Path) -
 def test_a_webhook_that_fails_shows_its_backlog(site: Site) -> None:
     site.webhook("hook")
     site.publish("hooks", 3)
-    row = r"^/ +hook +running +failing +hooks .* 0 +0 +3 +messages that are not due yet .*refused"
+    row = r"^/ +hook +running +hooks .* 0 +0 +messages that are not due yet .*refused.* failing +3$"
     until(lambda: re.search(row, site.run("list_shovels")[0], re.M), "it is failing")
     site.api("PUT", "queues/%2F/hooks/flow", {"breaker_failures": 2})
     site.publish("hooks", 5)

@@ -98,8 +98,8 @@ const List kLists[] = {
      "component vhost name value"},
     {"list_shovels", "Lists shovels and webhooks, and what each waits for", "shovels",
      ListScope::all_vhosts,
-     "vhost name state health src_queue dest_uri forwarded pending backlog waiting_for last_error "
-     "reason",
+     "vhost name state src_queue dest_uri forwarded pending waiting_for last_error reason health "
+     "backlog",
      "dest_exchange dest_exchange_key dest_queue owner paused rate refused remaining returned "
      "src_exchange src_exchange_key src_uri warning",
      "vhost", "shovel_status"},
