@@ -18,7 +18,7 @@ class QueueRemoval : public testing::TestWithParam<std::string> {
  protected:
   static constexpr Machine::Shards kShards{2, false};
   // trash_crash_test.cc covers a removal that leaves messages.
-  static constexpr MachineLimits kWithoutTrash{.keeps_discarded = false};
+  static inline const MachineLimits kWithoutTrash{.keeps_discarded = false};
 
   void SetUp() override {
     (void)set_log_level("off");
