@@ -181,6 +181,36 @@ check('deleting a vhost counts all its messages, and the chooser follows', [404,
   equal(await api.call('GET', 'vhosts?columns=name'), [{ name: '/' }], 'the vhosts');
 });
 
+check('narrower rights name the links of their user, and a vhost or a password that has changed stops its change', [412], async ({ page, api, enter, show }) => {
+  await api.call('PUT', 'users/maker', { password: 'first', tags: 'policymaker', permissions: { '/': ALL } });
+  await api.call('PUT', 'parameters/shovel/%2F/mover?owner=maker', { value: { 'src-uri': 'amqp://', 'src-queue': 'a', 'dest-uri': 'amqp://', 'dest-queue': 'b' } });
+  await enter('users');
+  await button(page, 'Permissions maker').click();
+  await button(page, 'Change in /').click();
+  await submit(page, 'Save', { Read: '^b$' });
+  await dialog(page).getByText(`'read' changes from ".*" to "^b$"`).waitFor();
+  await refused(page, "the shovel 'mover'");
+  equal((await api.call('GET', 'permissions/%2F/maker')).read, '.*', 'the right to read');
+
+  await api.call('PUT', 'vhosts/spare');
+  await show('vhosts');
+  await button(page, 'Delete spare').click();
+  await dialog(page).getByText('0 queues').waitFor();
+  await api.call('PUT', 'queues/spare/new', { durable: true });
+  await submit(page, 'Delete');
+  await refused(page, '1 queue,');
+  await api.call('GET', 'queues/spare/new');
+
+  await show('');
+  await page.getByLabel('Definitions file').setInputFiles({ name: 'old.json', mimeType: 'application/json',
+    buffer: Buffer.from(JSON.stringify({ users: [{ name: 'maker', password: 'older', tags: ['policymaker'] }] })) });
+  await dialog(page).getByText("user 'maker'").waitFor();
+  await api.call('PUT', 'users/maker', { password: 'newest', tags: 'policymaker' });
+  await submit(page, 'Import');
+  await refused(page, 'has changed since the preview');
+  await new Api(api.base, 'maker', 'newest').call('GET', 'whoami');
+});
+
 check('a limit that is reached asks first, and a stale one overwrites nothing', [412], async ({ page, api, enter }) => {
   const limits = async () => (await api.call('GET', 'vhost-limits'))[0]?.value;
   await api.call('PUT', 'queues/%2F/only', {});

@@ -97,10 +97,15 @@ check('the list of a finding follows the vhost in the top bar', async ({ page, v
 
 check('a retry into a deleted queue and a replay into a missing one report that nothing has moved', async ({ page, vhost, channel, kill, fill, matched, show }) => {
   await kill('gone', 8);
-  await channel.deleteQueue('gone');
   await show(`failures?vhost=${vhost}&queue=gone`);
-  await (await ask(page, 'Retry', 'Retry 8 messages')).click();
+  const retry = await ask(page, 'Retry', 'Retry 8 messages');
+  await channel.deleteQueue('gone');
+  await retry.click();
   await said(page, /Retried 0 of 8 messages.* does not exist/, 'caution');
+  await page.locator('.list-head').getByRole('button', { name: 'Retry' }).click();
+  await dialog(page).getByText('None can be taken').waitFor();
+  equal(await dialog(page).getByRole('button', { name: 'Retry' }).isDisabled(), true, 'the button of a retry that has nowhere to go');
+  await page.keyboard.press('Escape');
   equal(await matched('dead', 'gone'), 8, 'the letters');
   await ask(page, 'Erase', 'Erase 8 messages');
   equal(await dialog(page).getByText('does not exist').count(), 0, 'the old error in another dialog');

@@ -400,6 +400,45 @@ async function with_receiver(server, work) {
   }
 }
 
+check('a new shovel says what it takes, and one that only moves the present messages ends with its count', [], async ({ call, channel, go, holds, page, send }) => {
+  await channel.assertQueue('source');
+  await channel.assertQueue('short', { arguments: { 'x-max-length': 3 } });
+  await channel.assertQueue('full', { arguments: { 'x-max-length': 4, 'x-overflow': 'reject-publish' } });
+  await send('source', 10);
+  await go('links');
+  await fill(page, 'Add a shovel', { Name: 'mover', 'Source queue': 'source', 'Target queue': 'short' });
+  await submit(page);
+  await says(page, "'source' has 10 ready messages", "'short' has a length limit");
+  await page.getByLabel('Target queue').fill('shrot');
+  await submit(page);
+  await says(page, "'shrot' does not exist, so this declares it");
+  equal(await call('GET', 'parameters/shovel/$'), [], 'the shovels');
+  await page.getByLabel('Target queue').fill('full');
+  await page.getByLabel('End', { exact: true }).selectOption('queue-length');
+  await submit(page);
+  await says(page, '10 messages that are ready now');
+  await submit(page);
+  await reports(page, 'moved 4 of 10 messages');
+  await holds('source', 6);
+});
+
+check('of several deletions, the dialog says which were made, and a header may have any name', [412], async ({ call, channel, go, page, send }) => {
+  for (const name of ['grows', 'stays-empty']) await channel.assertQueue(name);
+  await go('queues');
+  for (const name of ['grows', 'stays-empty']) await page.getByLabel(`Select ${name}`).check();
+  await button(page, 'Delete').click();
+  await says(page, "'grows'", "'stays-empty'");
+  await send('grows', 1);
+  await submit(page, 'Delete them');
+  await says(page, '1 change was made, and 1 was not', 'with 1 message');
+  equal(await names(call, 'queues/$'), ['grows'], 'the queues');
+  await cancel(page);
+  await go('queues/$/grows');
+  await button(page, 'Publish').click();
+  await add_rows(page, 'Headers', { ['__proto__']: 'text' });
+  equal(await page.evaluate(() => Object.keys(Object.prototype)), [], 'what every object inherits');
+});
+
 check('a webhook whose receiver answers 500 is failing, with its error and its backlog', [], ({ call, channel, go, page, send }) => with_receiver(http.createServer(), async (port, receiver) => {
   receiver.status = 500;
   await channel.assertQueue('hooks', { arguments: RETRIES });

@@ -268,7 +268,7 @@ check('the import of an older export says what comes back and what leaves, and d
   await looks_right(page, 'dry-run-import');
   await call('PUT', 'policies/@/cap', { pattern: '^other$', definition: { 'max-length': 7 } });
   await button(dialog, 'Import').click();
-  await dialog.getByText('would no longer do what its dry run said').waitFor();
+  await dialog.getByText('has changed since the preview').waitFor();
   equal([await ready('jobs'), (await new Api(base, 'former', 'new').call('GET', 'whoami')).name], [20, 'former'], 'the broker after the refusal');
   await dialog.getByText("change policy 'cap'").waitFor();
   await button(dialog, 'Import').click();

@@ -127,7 +127,7 @@ check('a refresh keeps focus, selection, scroll and what is picked', async ({ br
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
   await visit(page, base, 'queues?size=100');
-  await page.getByLabel('Select ["/","orders"]').check();
+  await page.getByLabel('Select orders in /', { exact: true }).check();
   const field = page.getByLabel('Filter queues');
   await field.fill('r');
   await page.waitForFunction(() => location.hash.includes('name=r'));

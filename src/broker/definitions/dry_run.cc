@@ -107,6 +107,7 @@ void list_changes(const Sandbox& sandbox, const ObjectTexts& earlier, ImportPrev
     change["after"] = std::move(to);
     list.add(change);
     add_to_summary(change, out);
+    if (!is_new) out.digest += stable_hash(found->second);  // with the secrets that it hides
   });
   list.end();
 }

@@ -243,6 +243,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
         !core_.registry.effective(entry->identity(), *entry).dead_letter_exchange) {
       add_problem(outcome_.problems, queue_named(queue.name, vhost->name) +
                                          " has no dead-letter exchange, so its messages stay");
+      outcome_.blocked += found.counts.sum();
     }
     if (order_.act != WaitingAct::redeliver) return;
     if (found.counts.dead > 0 && !is_dead_letter_queue(*vhost, queue.name)) {
@@ -251,6 +252,7 @@ class FailureAction : public std::enable_shared_from_this<FailureAction> {
     }
     for (const auto& [origin, count] : found.origins) {
       if (vhost->find_queue(origin)) continue;
+      outcome_.blocked += count;
       add_problem(outcome_.problems, queue_named(origin, vhost->name) +
                                          " does not exist, so its dead letters will stay in '" +
                                          queue.name + "'");

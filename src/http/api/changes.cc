@@ -213,7 +213,7 @@ void Changes::Guarded::answer_dry_run(Response response) const {
 std::optional<Response> Changes::Guarded::more_than_confirmed(const Report& now) const {
   const Token &shown = *confirmed_, token = token_of(now);
   if (token.hash != shown.hash)
-    return outdated("outdated", "the change would no longer do what its dry run said");
+    return outdated("outdated", "something that this affects has changed since the preview");
   const auto grown = [](uint64_t is, uint64_t was, const char* fate) {
     return outdated("more_messages", absl::StrCat(counted(is, "message", "messages"), " would now ",
                                                   fate, " instead of ", was));

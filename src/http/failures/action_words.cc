@@ -221,15 +221,21 @@ void report_action(const std::string& vhost, const FailureOrder& order,
   for (const std::string& problem : outcome.problems)
     report.warnings.push_back(as_sentence(problem));
   if (matched == 0 && is_undo(order)) {
+    report.summary = "There is nothing to undo.";
     report.warnings.emplace_back(
         "The trash has none of these messages. They were brought back or erased before, or the "
         "trash could not keep them.");
+    return;
   }
   report.messages = order.dry_run ? matched : outcome.affected;
   if (order.act == WaitingAct::drop || order.act == WaitingAct::erase)
     report.messages_lost = report.messages;
   if (!order.dry_run) {
     report.summary = result_text(vhost, order, outcome) + left_text(order, outcome);
+    return;
+  }
+  if (matched > 0 && outcome.blocked == matched) {
+    report.summary = matches_text(outcome.matched) + " None can be taken.";
     return;
   }
   report.summary = summary_of(order, outcome);

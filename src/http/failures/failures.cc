@@ -186,6 +186,7 @@ Json outcome_json(const FailureOrder& order, const FailureOutcome& outcome, Time
            {"queues", outcome.queues},
            {"redrives", outcome.redrives},
            {"problems", outcome.problems}};
+  if (outcome.blocked > 0) out["blocked"] = outcome.blocked;
   if (order.act == WaitingAct::erase) out["incidents"] = outcome.incidents.count;
   return out;
 }
@@ -230,6 +231,8 @@ void word_filtered_action(AuditEvent& event, const Request& request, const Json&
     event.new_value.update(body);
   }
   const Json filter = audit_field(body, "filter");
+  if (event.text == "retried #" && audit_field(filter, "state") == "discarded")
+    event.text = "restored #";
   event.name = audit_text(filter, filter.contains("in_queue") ? "in_queue" : "queue");
   if (request.segments.back() != "erase") return;
   // The record must not keep what was to be erased, and nothing has checked the body of an intent.

@@ -25,7 +25,10 @@ void put_preview(Request& request, Json& out, const SettingsPreview& preview) {
   for (const auto& [settings, queues] : preview.losses) {
     report.warnings.push_back("This takes " + settings + " from " +
                               counted(queues.count, "queue", "queues") + ": " + some_names(queues) +
-                              ".");
+                              "." +
+                              (std::ranges::count(items_of(settings, ", "), "retries") > 0
+                                   ? " A rejected message will no longer wait before it comes back."
+                                   : ""));
     report.facts["losses"].push_back(settings);
   }
   report_risks(preview.risks, false, report, out);

@@ -24,7 +24,7 @@ Recipe recipe_for(std::string_view framework) {
   std::vector<std::string> parts = absl::StrSplit(whole, absl::MaxSplits("\n\n", 2));
   parts.resize(3);
   std::string text;
-  for (const std::string_view name : split(parts[0], " ")) {
+  for (const std::string_view name : items_of(parts[0], " ")) {
     if (name == "Files:") continue;
     text.append(recipe_file(name))
         .append(name.ends_with(".py") || name.ends_with(".rb") ? "#" : "//")

@@ -4,11 +4,12 @@
 #include "http/api/common.h"
 #include "http/api/shown_value.h"
 #include "http/resources/owned.h"
+#include "http/resources/shovel_ends.h"
 #include "http/resources/shovel_move.h"
 #include "tarrymq/broker/management/audit.h"
-#include "tarrymq/broker/management/node.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/retries.h"
+#include "tarrymq/broker/redrive_words.h"
 #include "tarrymq/links/definition.h"
 #include "tarrymq/runtime/random.h"
 #include "tarrymq/runtime/text.h"
@@ -111,8 +112,10 @@ void report_put(Context& context, Request& request, const ParameterInfo& next, c
   report.summary = old ? (is_planned ? "This will change " : "Changed ")
                        : (is_planned ? "This will create " : "Created ");
   report.summary += parameter_in_words(request, value) + ".";
-  if (!old || !is_planned) return;
-  const Json stored = Json::parse(old->value_json, nullptr, false);
+  if (!is_planned) return;
+  const Json stored = old ? Json::parse(old->value_json, nullptr, false) : Json();
+  if (next.component == kShovel) warn_of_shovel_ends(context, next.vhost, stored, value, report);
+  if (!old) return;
   report.notes = replaced_fields({{"value", stored}}, {{"value", value}});
   if (!old->link || !next.link) return;
   warn_of_new_owner(report, old->link->owner, next.link->owner);
@@ -157,14 +160,11 @@ Response component_refusal(const std::string& component) {
 /// "Move messages" of RabbitMQ's pages and tools. It becomes a redrive: durable before the answer,
 /// nothing lost or doubled over a crash, listed as one. As with RabbitMQ the parameter is gone when
 /// it has done its work; here it is never seen. It returns false for any other shovel.
-bool move_by_redrive(Context& context, Request& request, const Json& value,
+bool move_by_redrive(Context& context, const std::shared_ptr<Request>& asked, const Json& value,
                      const Responder& responder) {
+  Request& request = *asked;
   const std::string& vhost = request.capture(1);
-  std::vector<uint16_t> ports;
-  for (const ListenerInfo& listener : context.broker.node->status().listeners) {
-    if (listener.protocol == "amqp") ports.push_back(listener.port);
-  }
-  const auto move = move_of_shovel(value, vhost, ports);
+  const auto move = move_of_shovel(value, vhost, amqp_ports(context));
   // A shovel declares its queues or waits for them, and replaces one of the same name.
   if (!move || !context.broker.queues->find(vhost, move->source) ||
       !context.broker.queues->find(vhost, move->target) ||
@@ -179,15 +179,25 @@ bool move_by_redrive(Context& context, Request& request, const Json& value,
     request.report.messages = context.broker.queues->find(vhost, move->source)
                                   .value_or(QueueInfo())
                                   .numbers[Figure::ready];
+    request.report.notes = {
+        "It moves the " + counted(request.report.messages, "message that is", "messages that are") +
+        " ready now."};
     responder.send(Response::no_content());
     return true;
   }
   RedriveRequest redrive;
   redrive.target = move->target;
+  if (request.confirmed) redrive.patience_ms = kRedrivePatienceMs;
   request.audit.value = {{"target", move->target}};
-  context.broker.retries->start_redrive(
-      login_of(request), vhost, move->source, std::move(redrive),
-      answer_by(responder, [](const RedriveStarted&) { return Response::created(); }));
+  const auto tell = [&context, asked](const RedriveStarted& started) {
+    const auto info =
+        started.has_ended ? context.broker.retries->redrive(started.id) : std::nullopt;
+    if (info && has_moved_all(*info)) asked->report.summary = redrive_summary(*info);
+    if (info && !has_moved_all(*info)) asked->report.warnings = {redrive_summary(*info)};
+    return Response::created();
+  };
+  context.broker.retries->start_redrive(login_of(request), vhost, move->source, std::move(redrive),
+                                        answer_by(responder, tell));
   return true;
 }
 
@@ -201,7 +211,7 @@ void put_parameter(Context& context, std::shared_ptr<Request> request, Responder
       return responder.send(std::move(*refusal));
     const std::string& component = request->capture(0);
     if (!defines_link(component)) return responder.send(component_refusal(component));
-    if (component == kShovel && move_by_redrive(context, *request, (*body)["value"], responder))
+    if (component == kShovel && move_by_redrive(context, request, (*body)["value"], responder))
       return;
     const auto owner = owner_for(context, *request);
     if (!owner) return responder.send(owner.error());

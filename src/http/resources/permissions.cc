@@ -43,10 +43,28 @@ Response get_permission(Context& context, const Request& request) {
   return found.empty() ? Response::not_found() : Response::json(to_json(found.front()));
 }
 
+/// Nothing tells whether one pattern allows all that another does, unless it allows everything.
+Response try_permission(Context& context, Request& request, const PermissionInfo& next) {
+  const auto old = context.broker.permissions->list({next.vhost, next.user});
+  const auto keeps = [&](std::string PermissionInfo::* right) {
+    return old.empty() || next.*right == ".*" || next.*right == old.front().*right;
+  };
+  if (!keeps(&PermissionInfo::configure) || !keeps(&PermissionInfo::write) ||
+      !keeps(&PermissionInfo::read)) {
+    if (is_by_user(request, next.user))
+      request.report.warnings.emplace_back("These are your own permissions.");
+    report_owned(context, next.user, next.vhost, "stops if it needs what this takes away",
+                 request.report);
+  }
+  return Response::no_content();
+}
+
 void put_permission(Context& context, std::shared_ptr<Request> request, Responder responder) {
   BodyReader reader(*request);
   PermissionInfo permission = read_permission(reader, request->capture(1), request->capture(0));
   if (auto refusal = reader.refusal()) return responder.send(std::move(*refusal));
+  if (request->audit.is_dry_run)
+    return responder.send(try_permission(context, *request, permission));
   context.broker.permissions->put(std::move(permission), created_or_updated(responder));
 }
 
@@ -91,7 +109,8 @@ void add_permission_routes(Router& router, Context& context) {
       "201 204")
       .body({{"configure write read", Field::text, kRequired}})
       .audit(audit)
-      .says({"the permissions of user {user}", "set", "Set"});
+      .says({"the permissions of user {user}", "set", "Set"})
+      .dry_run(DryRun::checked);
   add(kDelete, one, delete_permission, "Revokes a user's permissions in a vhost")
       .on(Work::survey)
       .audit(audit)

@@ -6,8 +6,12 @@
 #include "http/json/queue_json.h"
 #include "tarrymq/broker/json_objects.h"
 #include "tarrymq/broker/management/connections.h"
+#include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/management/parameters.h"
 #include "tarrymq/broker/management/permissions.h"
+#include "tarrymq/broker/management/policies.h"
+#include "tarrymq/broker/management/queues.h"
+#include "tarrymq/broker/management/retry_rules.h"
 #include "tarrymq/broker/management/schedules.h"
 #include "tarrymq/monitor/samples.h"
 #include "tarrymq/runtime/text.h"
@@ -133,6 +137,19 @@ void report_lost_messages(Context& context, const VhostInfo& vhost, Report& repo
                             " will be lost for good: " + list + ".");
 }
 
+/// Leaves out the transient queues, which come and go with their clients.
+Json lasting_content(Context& context, const std::string& name) {
+  const Management& broker = context.broker;
+  uint64_t queues = 0;
+  broker.queues->each({name}, [&queues](const QueueSummary& queue) {
+    if (queue.durable && !queue.exclusive && !queue.internal) queues += stable_hash(queue.name);
+  });
+  return Json::array(
+      {queues, broker.policies->list({name}, false).size(),
+       broker.policies->list({name}, true).size(), broker.retry_rules->list(name).size(),
+       std::ranges::count(broker.exchanges->list({name}), true, &ExchangeInfo::durable)});
+}
+
 Response try_vhost_deletion(Context& context, const std::string& name, Report& report) {
   const auto found = name.empty() ? std::vector<VhostInfo>() : context.broker.vhosts->list({name});
   if (found.empty()) return Response::not_found("no vhost '" + name + "'");
@@ -146,9 +163,10 @@ Response try_vhost_deletion(Context& context, const std::string& name, Report& r
   std::string content = counted(found.front().queues, "queue", "queues");
   if (links > 0) add_listed(content, counted(static_cast<uint64_t>(links), "link", "links"));
   if (schedules > 0) add_listed(content, counted(schedules, "schedule", "schedules"));
-  report.notes.push_back("With it go " + content +
-                         ", and its exchanges, policies, rules and permissions. This cannot be "
+  report.notes.push_back("This also deletes " + content +
+                         ", and its exchanges, policies, rules and permissions. It cannot be "
                          "undone.");
+  report.facts = Json::array({lasting_content(context, name), links, schedules});
   if (const size_t count = context.broker.connections->list({name}).size(); count > 0)
     report.warnings.push_back(counted(count, "connection", "connections") + " will be closed.");
   return Response::no_content();

@@ -124,6 +124,7 @@ struct FailureOutcome {
   uint64_t at_ms = 0;                      // The matches had failed before this broker time.
   uint64_t affected = 0, failed = 0;
   uint64_t started = 0;    // Redrives go on with these in the background.
+  uint64_t blocked = 0;    // A dry run foresees that these matches have nowhere to go.
   bool has_grown = false;  // More match than the order's limit, so nothing was changed.
   std::string remarks{};   // of the redrives that have completed, as redrive_remarks() has them
   std::map<std::string, uint64_t> failed_in;  // the matches, by the queue in which they failed

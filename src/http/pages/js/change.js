@@ -70,8 +70,8 @@ async function carry_out(trials, takes_more = false) {
   report(answers.filter((answer) => answer?.summary));
   const unknown = outcomes.filter(({ error }) => error && is_unknown(error));
   if (unknown.length > 0) {
-    failed(`The result${planned.length > 1 ? ` of ${many(unknown.length, 'change')}` : ''} is unknown. Check it before you try again.
-      ${unknown[0].error.status === 0 ? 'The broker has not answered.' : unknown[0].error.message}`);
+    failed(`The result${planned.length > 1 ? ` of ${many(unknown.length, 'change')}` : ''} is unknown. Check it before you try again. `
+      + (unknown[0].error.status === 0 ? 'The broker has not answered.' : unknown[0].error.message));
   }
   return { answers, refused: outcomes.filter(({ error }) => error && !is_unknown(error)) };
 }
@@ -174,7 +174,8 @@ export function Change({ action, request, live = false, danger = false, ready = 
     const again = live || refused[0].error.status === 412 ? await try_out(rest, leaving.signal) : [];
     if (answers_of(again).length > 0) question(rest, again);
     else show({ ...shown, key: live ? JSON.stringify(rest) : '', trials: [] });
-    throw refused[0].error;
+    if (answers.length === 0) throw refused[0].error;
+    throw new Error(`${many(answers.length, 'change was', 'changes were')} made, and ${many(rest.length, 'was', 'were')} not. ${refused[0].error.message.replace('Nothing was changed,', 'That is')}`);
   }
 
   const is_read = useSettled(shown.questions, READING_MS) === shown.questions;

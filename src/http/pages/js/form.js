@@ -118,7 +118,7 @@ export function Pairs({ label, rows, onChange, known = {}, hint }) {
           </select>
           <button type="button" class="plain" aria-label="Remove row ${i + 1}"
             onClick=${() => onChange(rows.filter((_, k) => k !== i))}>✕</button>
-          ${known[row.key] && html`<span class="hint">${known[row.key]}</span>`}
+          ${Object.hasOwn(known, row.key) && html`<span class="hint">${known[row.key]}</span>`}
         </div>`)}
       <button type="button" onClick=${() => onChange([...rows, { key: '', value: '', kind: 'auto' }])}>Add a row</button>
       ${rows.length > 0 && html` <span class="hint">With auto, 500 is a number, true is a boolean, ["a"] is a list, and anything else is text, such as 1.10 or 007.</span>`}

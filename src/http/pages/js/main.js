@@ -51,7 +51,7 @@ const PAGES = {
 function Page() {
   const { parts } = useStore(route);
   const [first = '', ...rest] = parts;
-  const [name, whole, one, length] = PAGES[first] ?? [];
+  const [name, whole, one, length] = Object.hasOwn(PAGES, first) ? PAGES[first] : [];
   const below = rest.length > 0;
   useEffect(() => {
     document.title = `${below ? rest[rest.length - 1] + ' · ' : ''}${name ?? 'Not found'} · TarryMQ`;

@@ -122,7 +122,7 @@ function Filter({ search, change, what }) {
  * A list that the API pages. `path`: null while it is not known. `fixed`: more parameters of the query. `orders` are
  * {sort, label} without a column. `empty` is a sentence, and `instead` replaces it.
  */
-export function List({ path, what, columns, row_key, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
+export function List({ path, what, columns, row_key, row_name, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
   selected, onSelect, filter = true, more_filters, headers, orders = [], instead }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
@@ -165,7 +165,7 @@ export function List({ path, what, columns, row_key, sort: first_sort, reverse: 
       ${() => body.items.length === 0
         ? (!search.name && instead) || html`<${Empty}>${search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
               onClick=${() => change({ name: '', page: '' })}>Show all</button>` : empty}<//>`
-        : html`<${Rows} label=${what} columns=${columns} rows=${body.items} row_key=${row_key} sort=${sort} reverse=${reverse}
+        : html`<${Rows} label=${what} columns=${columns} rows=${body.items} row_key=${row_key} row_name=${row_name} sort=${sort} reverse=${reverse}
             onSort=${on_sort} selected=${selected} onSelect=${onSelect} />`}
     <//>`;
 }

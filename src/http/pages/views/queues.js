@@ -112,7 +112,7 @@ export function Queues() {
   return html`
     <${Title} tools=${html`<button onClick=${() => declare_queue()}>Declare a queue …</button>`}>Queues<//>
     <${LeftOut} of=${failures} fate="are not counted as dead letters" />
-    <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of}
+    <div class="queues"><${List} what="queues" path=${vhost ? path`queues/${vhost}` : 'queues'} columns=${columns} row_key=${key_of} row_name=${(q) => `${q.name} in ${q.vhost}`}
       sort="trouble" orders=${[{ sort: 'trouble', label: 'Trouble' }]} fixed=${{ columns: WANTED, hide_companions: String(!companions), lengths_age: 600, lengths_incr: 20 }}
       more_filters=${companion_choice} selected=${picked} onSelect=${pick} tools=${tools} instead=${html`<${FirstSteps} />`} /></div>`;
 }

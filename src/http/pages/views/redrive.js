@@ -12,8 +12,8 @@ import { causes_path } from './causes.js';
 import { Filter, STORED_HIDDEN, filter_of } from './message_filter.js';
 import { Point, point_of } from '../streams/point.js';
 
-/** @type {(dry_runs: {messages: number}[]) => number} */
-export const counted_in = (dry_runs) => dry_runs.reduce((sum, dry_run) => sum + dry_run.messages, 0);
+/** @type {(dry_runs: {messages: number, blocked?: number}[]) => number} */
+export const counted_in = (dry_runs) => dry_runs.reduce((sum, { messages, blocked = 0 }) => sum + messages - blocked, 0);
 
 /** @type {(verb: string, object: string) => string} Gives "Erase this message", and "Run this message now". */
 export const phrase = (verb, object) => verb.split(' ').toSpliced(1, 0, object).join(' ');
