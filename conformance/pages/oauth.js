@@ -309,6 +309,7 @@ check('an administrator with a token names an owner, even a namesake, and export
   await visit(page, world.base, 'links');
   await fill(page, 'Add a shovel', { Name: 'mover', Owner: 'guest', 'Source queue': 'from', 'Target queue': 'to' });
   await submit(page);
+  await submit(page, 'Add anyway');   // Its queues do not exist.
   await row(page, 'mover').getByText('with the rights of guest').waitFor();
   const downloaded = async (within) => {
     const [download] = await Promise.all([page.waitForEvent('download'), button(within, 'Export').click()]);

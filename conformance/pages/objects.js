@@ -360,6 +360,7 @@ check('links are changed with their secrets and their owner, and a stale form ov
     expect(!shown.includes('secret'), `the form shows a secret: ${shown}`);
     if (name === 'hook') await looks_right(page, 'dialog-edit-webhook');
     await submit(page, 'Save');
+    if (name === 'mover') await submit(page, 'Save anyway');   // Its new target does not exist.
     await reports(page, new RegExp(`Changed the \\w+ '${name}'`));
     const stored = await call('GET', at);
     equal([stored.tarry_owner, Object.entries(stored.value).sort()], ['keeper', Object.entries({ ...value, ...changed }).sort()], `the link ${name}`);
@@ -446,6 +447,8 @@ check('a webhook whose receiver answers 500 is failing, with its error and its b
   await go('links');
   await fill(page, 'Add a webhook', { Name: 'billing', Queue: 'hooks', URL: `http://127.0.0.1:${port}/in` });
   await submit(page);
+  await says(page, "'hooks' has 3 ready messages");
+  await submit(page, 'Add anyway');
   const status = await until('three failures', async () => (await call('GET', 'shovels/$')).find((link) => link.returned === 3 && link.waiting_for));
   equal([status.health, status.backlog], ['failing', 3], 'the status');
   await until('what it waits for', async () => (await call('GET', 'shovels/$/billing')).waiting_for === 'messages that are not due yet');
@@ -472,6 +475,7 @@ const over_https = (stranger, trusted) => in_own_vhost('tls', [], async ({ chann
   await with_receiver(stranger, async (port, receiver) => {
     await fill(page, 'Add a webhook', { Name: 'billing', Queue: 'hooks', URL: `https://127.0.0.1:${port}/in` });
     await submit(page);
+    await submit(page, 'Add anyway');
     for (const text of [/^failing$/, /certificate/]) await row(page, 'billing').getByText(text).waitFor();
     await with_receiver(trusted, async (good_port, good) => {
       await fill(page, 'Edit shovel billing', { URL: `https://127.0.0.1:${good_port}/in` });
