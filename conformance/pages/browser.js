@@ -61,7 +61,8 @@ async function open(browser, base, { size = 'wide', scheme = 'light', expect_sta
     if (![base + '/', provider + '/', 'blob:'].some((allowed) => request.url().startsWith(allowed))) troubles.push(`a request to elsewhere: ${request.url()}`);
   });
   context.on('request', (request) => {
-    if (is_change(request) && !request.headers()['tarry-confirm']) unconfirmed.push(`${request.method()} ${request.url()}`);
+    // Some checks send requests from another site, which has no Authorization of the pages.
+    if (is_change(request) && request.headers().authorization && !request.headers()['tarry-confirm']) unconfirmed.push(`${request.method()} ${request.url()}`);
   });
   page.on('response', (response) => {
     if (response.status() >= 400 && !expect_status(response)) troubles.push(`${response.status()} ${response.request().method()} ${response.url()}`);

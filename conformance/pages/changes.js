@@ -68,7 +68,7 @@ async function furnish(api) {
     ['PUT', 'vhosts/spare', {}], ['PUT', 'vhost-limits/spare/max-queues', { value: 5 }], ['PUT', 'users/app', { password: 'secret', tags: '', permissions: { '/': ALL } }],
     ['PUT', 'exchanges/%2F/events', { type: 'topic' }], ['POST', 'bindings/%2F/e/events/q/plain', { routing_key: 'q' }], ['POST', 'bindings/%2F/e/events/e/amq.fanout', { routing_key: 'e' }],
     ['PUT', 'policies/%2F/cap', cap], ['PUT', 'operator-policies/%2F/cap', cap], ['PUT', 'retry-rules/%2F/rule', { pattern: '^none$', min: 1000 }],
-    ['PUT', Q + 'jobs/retry', { min: '1d' }], ['POST', Q + 'jobs/get', { count: 1, ackmode: 'reject_requeue_true', encoding: 'auto' }],
+    ['PUT', Q + 'jobs/retry', { min: '1d', dead_letter_queue: 'failed' }], ['POST', Q + 'jobs/get', { count: 1, ackmode: 'reject_requeue_true', encoding: 'auto' }],
     ['PUT', Q + 'tenants/flow', { group_by: 'header:tenant' }], ['PUT', Q + 'tenants/group?key=a', { paused: true }], ['PUT', Q + 'paused/pause', {}],
     ['PUT', Q + 'log/reader?name=reader', { offset: 0 }], ['POST', Q + 'slow/redrive', { target: 'sink', rate: '1/h' }],
     ['PUT', 'parameters/shovel/%2F/running', shovel], ['PUT', 'parameters/shovel/%2F/paused', shovel], ['PUT', 'shovels/%2F/paused/pause'],

@@ -166,10 +166,10 @@ check('planned messages are no failures, and are sent only by name', { ...RETRIE
     await show(`${HERE}?tab=planned`);
     await page.getByText('2 planned messages').waitFor();
     await looks_right(page, 'flow-planned');
-    for (const [state, verb, n, ready] of [['any', 'Retry', 1, 1], ['planned', 'Send', 2, 3]]) {
+    for (const [state, verb, n, ready] of [['any', 'Retry', 1, 1], ['planned', 'Run now', 2, 3]]) {
       await show(`failures?queue=flowing&state=${state}`);
       await button(page, `${verb} …`).click();
-      await button(dialog(page), `${verb} ${n} message`).click();
+      await button(dialog(page), `${verb.split(' ')[0]} ${n} message`).click();
       await until(`${ready} are ready`, async () => (await api.call('GET', HERE)).messages_ready === ready);
     }
   });

@@ -114,7 +114,7 @@ check('each finding leads to where one acts', async (world) => {
   }
   await page.locator('.finding', { hasText: 'Paused' }).click();
   await page.getByRole('button', { name: 'Resume' }).click();
-  await page.getByText('reports was resumed').waitFor();
+  await page.getByText("Resumed the queue 'reports'").waitFor();
   await visit(page, world.base, '');
   await page.locator('.finding', { hasText: 'No consumer' }).waitFor();
   equal(await page.locator('.finding', { hasText: 'Paused' }).count(), 0, 'pauses');

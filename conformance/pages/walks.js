@@ -184,7 +184,9 @@ check('everything can be reached with the keyboard', async ({ browser, base }) =
   const { page, troubles } = await open(browser, base);
   await log_in(page, base);
   await reached(page, 'Overview');
-  await page.evaluate(() => document.activeElement.blur());
+  expect(await page.evaluate(() => document.activeElement.closest('main') !== null), 'the login has dropped the focus');
+  await page.reload();
+  await reached(page, 'Overview');
   const stops = [];
   for (let i = 0; i < 24; ++i) {
     await page.keyboard.press('Tab');

@@ -40,9 +40,8 @@ function Turns({ cron, time_zone }) {
 
 /** `old` is the schedule to change. Only its owner and administrators get it with its message. */
 function Edit({ old }) {
-  const [v, change] = useForm({ vhost: own_vhost(), name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
+  const [v, change, field] = useForm({ vhost: own_vhost(), name: '', cron: '', time_zone: new Intl.DateTimeFormat().resolvedOptions().timeZone, exchange: '', routing_key: '',
     ...old, ...message_texts(old), id_header: old?.id_header ?? '', late_max: old?.late_max ? exact_duration(old.late_max) : '' });
-  const field = (key) => ({ value: v[key], onChange: (text) => change({ [key]: text }) });
   const { cron, time_zone, late_max, id_header, exchange, routing_key } = v;
   const request = () => to_put(with_owner(path_of(v), v.owner), { ...filled_in({ cron, time_zone, late_max, id_header }), exchange, routing_key, ...message_of(v) });
   return html`
