@@ -10,7 +10,7 @@ import { link, route, search_for } from '../js/route.js';
 import { useStore } from '../js/use.js';
 import { kind_label } from './attention.js';
 import { Chips, Condition } from './message_filter.js';
-import { Undo } from './undo.js';
+import { Undo, without_command } from './undo.js';
 
 const words = (name) => (name === 'drop' ? 'erase' : name).replaceAll('_', ' ');
 const choices = (names) => [['', 'any'], ...names.split(' ').map((name) => [name, words(name)])];
@@ -20,7 +20,7 @@ const FIELDS = {
   kind: { label: 'Kind', options: choices('queue exchange binding policy operator_policy retry_rule user permission vhost parameter link schedule connection definitions node cluster') },
   action: { label: 'Action', options: choices('purge delete drop get create change bind unbind pause resume run restart close_breakers retry postpone dead_letter redrive '
     + 'end_redrive cancel_redrive import close reset backup drain hand_over finish_upgrade recover') },
-  since: { label: 'Since', is_time: 'past', placeholder: '5h, 11:00 or 2026-11-30 14:00' },
+  since: { label: 'Since', is_time: 'past', placeholder: '5h, 11:00 or a date' },
   until: { label: 'Until', is_time: true, placeholder: 'now' },
 };
 const LATEST = 5;
@@ -69,7 +69,7 @@ const Change = ({ entry, subjects }) => html`
   <li>
     <div class="when"><${Time} at=${entry.time} /> <div class="below"><${Ago} at=${entry.time} /></div></div>
     ${subjects && html`<div class="about"><${Subject} entry=${entry} /></div>`}
-    <div class="deed"><b><${Name}>${entry.user ?? (entry.via === 'broker' ? 'The broker' : 'The cluster')}<//></b>${account_mark(entry)} <${Name}>${entry.text}<//> <${Undo} entry=${entry} />
+    <div class="deed"><b><${Name}>${entry.user ?? (entry.via === 'broker' ? 'The broker' : 'The cluster')}<//></b>${account_mark(entry)} <${Name}>${without_command(entry)}<//> <${Undo} entry=${entry} />
       <div class="below">${entry.client && html`<${Name}>${/^Mozilla\//.test(entry.client) ? 'a browser' : entry.client}<//> · `}
         ${[entry.address, entry.via !== 'broker' && `over ${entry.via.toUpperCase()}`].filter(Boolean).join(' · ')}</div></div>
     <${Values} entry=${entry.new?.undo_request ? { ...entry, new: null } : entry} />

@@ -14,6 +14,9 @@ const REMOVALS_SHOWN = 10;
 /** @param {{entry: any}} props An entry of the timeline. Most have nothing to undo. */
 export const Undo = ({ entry }) => entry.new?.undo_request && html`<button class="small" onClick=${() => act(entry.new.undo_request)}>Undo</button>`;
 
+/** @type {(entry: any) => string} Returns an entry's text without the command that its button stands for. */
+export const without_command = (entry) => (entry.new?.undo_request ? entry.text.replace(`; to undo that, run: ${entry.new.undo}`, '') : entry.text);
+
 /** @param {{entry: any}} props */
 function Removal({ entry }) {
   const { filter } = entry.new.undo_request.body;
