@@ -4,6 +4,7 @@
 
 #include "tarrymq/broker/management/audit.h"
 #include "tarrymq/runtime/text.h"
+#include "tarrymq/runtime/utf8.h"
 
 namespace tarry::http {
 namespace {
@@ -23,11 +24,9 @@ Verb verb_of(const Request& request, const std::optional<Json>& old) {
 }
 
 std::string short_text(const Json& value) {
-  const std::string text = json_text(value);
+  std::string text = json_text(value);
   if (text.size() <= kShownValueBytesMax) return text;
-  size_t end = kShownValueBytesMax;
-  while ((text[end] & 0xc0) == 0x80) --end;
-  return text.substr(0, end) + "…";
+  return std::string(utf8_prefix(text, kShownValueBytesMax)) + "…";
 }
 
 /// A field that the body leaves out may keep its value, but a table in it is replaced as a whole.
