@@ -30,6 +30,11 @@ PAGES = {str(page.relative_to(DOCS).with_suffix("")): page.read_text()
 RULES = Path(ROOT, "config", "prometheus-alerts.yml").read_text()
 RULE_TESTS = Path(ROOT, "tests", "alerts", "prometheus-alerts-test.yml").read_text()
 # Names that the programs do not print in the state that Site creates, or that belong to other software.
+UNDO_AND_CANCEL = """tarrymqctl declare_queue undone; tarrymqctl retry_set undone --min 1h
+tarrymqctl publish undone first; tarrymqctl purge_queue undone
+for body in second third; do tarrymqctl publish undone $body; done
+id=$(tarrymqctl --format json redrive undone --target grouped --rate 1/h | jq .id)
+tarrymqctl cancel_redrive $id; tarrymqctl --format json audit"""
 OTHER_NAMES = {
     "failed_share", "lost_share", "wait_ms", "work_ms",   # Only a queue that has had work shows these.
     "ack_requeue_false", "ack_requeue_true", "reject_requeue_false", "reject_requeue_true", "delay_ms",
@@ -184,6 +189,8 @@ def settings_and_fields_exist(site: Site) -> None:
     output += site.shell("tarrymqctl --format json retry_rule_set trial . --min 1 --dry-run")
     output += site.shell("tarrymqctl --format json protect . --dry-run")
     output += site.shell("tarrymqctl --format json retry_messages --all --dry-run")
+    output += site.shell(UNDO_AND_CANCEL)
+    output += site.broker.request("DELETE", "/api/dry-run/queues/%2F/undone/contents").text
     site.shell(ADD_LINKS)
     output += site.shell(ADD_STREAM + "; tarrymqctl --format json read_stream kept")
     until(lambda: site.json("/api/federation-links"), "the queue is federated")
