@@ -13,9 +13,11 @@ import pytest
 from harness.broker import ROOT
 from harness.checks import skip
 from harness.identity_provider import Key
+import image_rig
 from image_rig import ARCHIVE, AWAITED, CHECKS, GUEST, OUTSIDE, OWN, THEIRS
 
 pytestmark = pytest.mark.faults
+container, unpacked = image_rig.container, image_rig.unpacked   # the fixtures
 
 
 def test_the_health_checks_need_no_password(container):

@@ -8,8 +8,14 @@ import sys
 from pathlib import Path
 from shlex import join
 
-from harness.checks import DEADLINE_S, parameter, until
+import pytest
+
+from harness.broker import BUILD, ROOT
+from harness.checks import DEADLINE_S, need, parameter, skip, until
 from harness.process import Process
+
+sys.path.append(os.path.join(ROOT, "packaging"))
+import image  # noqa: E402
 
 ARCHIVE = parameter("image", "")
 OUTSIDE = "192.0.2.1"   # The container's own address, at which a client does not count as local.
@@ -121,3 +127,33 @@ pika.BlockingConnection(pika.ConnectionParameters({OUTSIDE!r}, {parameters})).cl
 
     def has_message(self):
         return "kept" in self.ctl("get orders")
+
+
+@pytest.fixture(scope="module")
+def unpacked(tmp_path_factory):
+    """Returns the image's root and settings, and the mounts that complete it."""
+    if os.geteuid() != 0 or subprocess.call(["unshare", "--mount", "--pid", "--net", "--fork", "true"]) != 0:
+        skip("a container needs root and namespaces")
+    need("ip", "setpriv")
+    work = tmp_path_factory.mktemp("image")
+    root = work / "bundle/rootfs"
+    if ARCHIVE:
+        source = f"docker-archive:{ARCHIVE}"
+        subprocess.run(["skopeo", "--insecure-policy", "copy", "--quiet", source, f"oci:{work}/oci:it"], check=True)
+        subprocess.run(["umoci", "unpack", "--image", f"{work}/oci:it", work / "bundle"], check=True)
+        config = subprocess.check_output(["skopeo", "inspect", "--config", "--raw", source])
+        return root, json.loads(config)["config"], {}
+    need("busybox")
+    image.add_own_files(root)
+    folders = "/bin", "/lib", "/lib64", "/usr/bin", "/usr/sbin", "/usr/lib", "/usr/share/zoneinfo"
+    borrowed = [name for name in folders if Path(name).exists()]
+    config = image.settings()
+    config["Env"] = [one + ":/opt/build" if one.startswith("PATH=") else one for one in config["Env"]]
+    return root, config, {"/opt/build": BUILD} | {name: name for name in borrowed}
+
+
+@pytest.fixture
+def container(unpacked, tmp_path):
+    container = Container(unpacked, tmp_path)
+    yield container
+    container.end()

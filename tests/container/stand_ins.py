@@ -9,9 +9,11 @@ from shlex import quote
 import pytest
 
 from harness.certificates import Authority
+import image_rig
 from image_rig import GUEST
 
 pytestmark = pytest.mark.faults
+container, unpacked = image_rig.container, image_rig.unpacked   # the fixtures
 
 
 def with_certificates(container, files):
