@@ -99,6 +99,19 @@ check('a dialog closes when Back leaves its list', async (world) => {
   none(troubles);
 });
 
+check('a list keeps no rows of the vhost before when the chosen one is closed to the user', async ({ api, base, browser }) => {
+  await api.call('PUT', 'vhosts/closed');
+  await api.call('PUT', 'users/onlooker', { password: 'secret', tags: 'monitoring', permissions: { '/': ALL } });
+  const { page, troubles } = await open(browser, base, { expect_status: (r) => r.status() === 403 });
+  await log_in(page, base, 'onlooker', 'secret');
+  await visit(page, base, 'exchanges');
+  await row(page, 'amq.topic').waitFor();
+  await page.getByLabel('Virtual host').selectOption('closed');
+  await page.getByText("access to vhost 'closed' refused").waitFor();
+  equal(await page.locator('tbody tr').count(), 0, 'rows');
+  none(troubles);
+});
+
 check('forms and the first address start in the vhost of the user', async (world) => {
   const { api, base, browser } = world;
   const { page, troubles } = await in_own_vhost(world);

@@ -1,12 +1,12 @@
 // The one way in which the pages change something. The broker says in a dry run what would happen, the request carries that
 // dry run's token, and the broker says what has happened. A page only describes the request.
 import { ApiError, call, get, changes } from './api.js';
-import { Form, InDialog, ask, failed, say } from './dialog.js';
+import { Form, ask, failed, say } from './dialog.js';
 import { many, visible } from './format.js';
 import { Check } from './form.js';
-import { createContext, html, useContext, useEffect, useRef, useState } from './lib.js';
+import { createContext, html, useContext, useState } from './lib.js';
 import { Problem } from './parts.js';
-import { useSettled } from './use.js';
+import { useLeaving, useSettled, useWork } from './use.js';
 
 /** @typedef {{method: string, path: string, body?: object | string, headers?: Record<string, string>}} Request */
 /** @typedef {Request | Request[] | null} Requests */
@@ -131,26 +131,20 @@ function reveal_warning() {
  * @param {boolean} [props.danger]
  * @param {boolean | ((dry_runs: any[]) => boolean)} [props.ready]
  * @param {(dry_run: any) => any} [props.more] Draws further parts of a dry run.
- * @param {(answers: any[]) => boolean} [props.stays] Tells whether the form stays open after these answers.
  * @param {any} [props.children]
  */
-export function Change({ action, request, live = false, danger = false, ready = true, more, stays, children }) {
-  const close = useContext(InDialog);
+export function Change({ action, request, live = false, danger = false, ready = true, more, children }) {
   const wanted = requests_of(request, useContext(Condition));
   const [made, set_made] = useState([]);   // Those of several requests that must not be sent again after another was refused.
   const requests = wanted.requests.filter((one) => !made.includes(JSON.stringify(one)));
   const key = JSON.stringify(requests);
   const [shown, show] = useState({ key: '', trials: null, questions: 0 });
   const [takes_more, take_more] = useState(undefined);   // It is offered once more messages have stopped the change.
-  const leaving = useRef(new AbortController()).current;
-  useEffect(() => () => leaving.abort(), []);
+  const leaving = useLeaving();
 
   const is_settled = useSettled(key, 300) === key;
-  useEffect(() => {
-    if (!live || !is_settled || requests.length === 0) return undefined;
-    const outdated = new AbortController();
-    try_out(requests, outdated.signal).then((trials) => outdated.signal.aborted || show({ ...shown, key, trials }));
-    return () => outdated.abort();
+  useWork((signal) => {
+    if (live && is_settled && requests.length > 0) try_out(requests, signal).then((trials) => signal.aborted || show({ ...shown, key, trials }));
   }, [key, is_settled, live]);
 
   const is_current = shown.key === key;
@@ -159,19 +153,19 @@ export function Change({ action, request, live = false, danger = false, ready = 
   async function send() {
     if (wanted.problem) throw wanted.problem;
     if (dry_runs.some((dry_run) => dry_run.messages > 0) && reveal_warning()) return false;
-    const trials = dry_runs.length > 0 ? shown.trials : await try_out(requests, leaving.signal);
-    if (leaving.signal.aborted) return false;
+    const trials = dry_runs.length > 0 ? shown.trials : await try_out(requests, leaving);
+    if (leaving.aborted) return false;
     if (dry_runs.length === 0) {
       if (!live && answers_of(trials).length === 0) throw trials[0].error;
       if (live || trials.some(({ answer, error }) => error || answer.warnings.length + answer.messages > 0)) return question(requests, trials) ?? false;
     }
     const { answers, refused } = await carry_out(trials, takes_more);
-    if (refused.length === 0) return !stays?.(answers) && (answers.length > 0 ? answers : null);
-    if (leaving.signal.aborted) return failed(refused[0].error.message);
+    if (refused.length === 0) return answers.length > 0 ? answers : null;
+    if (leaving.aborted) return failed(refused[0].error.message);
     const rest = refused.map((outcome) => outcome.request);
     set_made([...made, ...requests.filter((one) => !rest.some((other) => JSON.stringify(other) === JSON.stringify(one))).map((one) => JSON.stringify(one))]);
     if (refused.some(({ error }) => error.kind === 'more_messages')) take_more(takes_more ?? false);
-    const again = live || refused[0].error.status === 412 ? await try_out(rest, leaving.signal) : [];
+    const again = live || refused[0].error.status === 412 ? await try_out(rest, leaving) : [];
     if (answers_of(again).length > 0) question(rest, again);
     else show({ ...shown, key: live ? JSON.stringify(rest) : '', trials: [] });
     if (answers.length === 0) throw refused[0].error;
@@ -183,7 +177,7 @@ export function Change({ action, request, live = false, danger = false, ready = 
   const is_risky = dry_runs.some((dry_run) => dry_run.messages_lost > 0 || (!live && dry_run.warnings.length > 0));
   const preview = requests.length > 0 && (live ? shown.trials?.length !== 0 : is_current) && html`<${DryRuns} trials=${shown.trials} is_old=${!is_current} more=${more} />`;
   return html`
-    <${Form} close=${close} send=${send} action=${value_of(action) + (is_risky && !live ? ' anyway' : '')} danger=${danger || is_risky} scrolls=${shown.questions}
+    <${Form} send=${send} action=${value_of(action) + (is_risky && !live ? ' anyway' : '')} danger=${danger || is_risky} scrolls=${shown.questions}
       ready=${is_read && (live ? is_current && (dry_runs.length === 0 || value_of(ready)) : value_of(ready))}>
       ${children}${preview}${live && html`<${Problem} error=${wanted.problem} />`}
       ${takes_more !== undefined && dry_runs.some((dry_run) => dry_run.open_token)

@@ -1,6 +1,6 @@
 // Questions, forms and short messages over the page.
 import { visible } from './format.js';
-import { createContext, html, store, useEffect, useRef, useState } from './lib.js';
+import { createContext, html, store, useContext, useEffect, useRef, useState } from './lib.js';
 import { scope } from './live.js';
 import { useStore } from './use.js';
 
@@ -9,9 +9,9 @@ const messages = store([]);   // [{id, kind, text, undo}]
 let next_id = 1;
 
 /** Gives what is in a dialog the function that closes it. */
-export const InDialog = createContext(null);
+const InDialog = createContext(null);
 
-/** Shows `view`, or `view(close)`, in a dialog. The promise is what close() got, and undefined after Escape. */
+/** Shows `view` in a dialog. The promise is what its Form has sent, and undefined after Escape. */
 export function ask(title, view) {
   // The news of an earlier action would cover the dialog's buttons.
   messages.write(messages.read().filter((m) => m.kind === 'failed' || m.undo));
@@ -58,7 +58,7 @@ function Dialog({ id, title, view, answer, is_top }) {
     <dialog ref=${element} aria-labelledby=${`title-${id}`} onCancel=${(e) => { e.preventDefault(); close(undefined); }}>
       <header><h2 id=${`title-${id}`}>${visible(title)}</h2>
         <button type="button" class="plain" aria-label="Close" onClick=${() => close(undefined)}>✕</button></header>
-      <${InDialog.Provider} value=${close}>${typeof view === 'function' ? view(close) : view}<//>
+      <${InDialog.Provider} value=${close}>${view}<//>
       ${is_top && html`<${Messages} since=${id} />`}
     </dialog>`;
 }
@@ -89,7 +89,8 @@ export function Dialogs() {
 
 /** A form in a dialog. It stays open if `send()` returns false, or if it throws, in which case it shows the message.
  *  Whenever `scrolls` rises, its end is brought into view. */
-export function Form({ close, action, cancel = 'Cancel', danger = false, ready = true, send, scrolls = 0, children }) {
+export function Form({ action, danger = false, ready = true, send, scrolls = 0, children }) {
+  const close = useContext(InDialog);
   const [error, set_error] = useState(null);
   const [busy, set_busy] = useState(false);
   const form = useRef(null);
@@ -114,7 +115,7 @@ export function Form({ close, action, cancel = 'Cancel', danger = false, ready =
       ${children}
       ${error && html`<p class="problem" role="alert">${visible(error.message)}</p>`}
       <div class="buttons">
-        <button type="button" onClick=${() => close(undefined)} data-first>${cancel}</button>
+        <button type="button" onClick=${() => close(undefined)} data-first>Cancel</button>
         <button class=${danger ? 'danger' : 'primary'} aria-disabled=${busy || !ready}>${action}</button>
       </div>
     </form>`;

@@ -1,6 +1,6 @@
 // Fields of forms. A form's values are one object.
 import { parse_exactly } from './format.js';
-import { html, useEffect, useRef, useState } from './lib.js';
+import { html, useEffect, useId, useState } from './lib.js';
 import { own_vhost, vhosts } from './live.js';
 import { useStore } from './use.js';
 
@@ -11,9 +11,6 @@ export function useForm(initial) {
   const field = (key) => ({ value: values[key], onChange: (value) => change({ [key]: value }) });
   return [values, change, field, set];
 }
-
-let next_id = 1;
-const useId = () => useRef(`f${next_id++}`).current;
 
 export function Field({ label, hint, children }) {
   const id = useId();
@@ -41,21 +38,25 @@ export const Area = ({ label, hint, value, onChange, ...more }) => html`
         ...${more} />`}
   <//>`;
 
-/** options: [[value, text], ...] */
-export const Choice = ({ label, hint, value, onChange, options, ...more }) => html`
-  <${Field} label=${label} hint=${hint}>
-    ${(id) => html`<select id=${id} value=${value} onChange=${(e) => onChange(e.target.value)} ...${more}>
-        ${options.map(([key, text]) => html`<option key=${key} value=${key} selected=${key === value}>${text}</option>`)}
-      </select>`}
-  <//>`;
+/** `options` are [value, text], or a text that is its own value. */
+export const Select = ({ value, onChange, options, ...more }) => html`
+  <select value=${value} onChange=${(e) => onChange(e.target.value)} ...${more}>
+    ${options.map((one) => [one].flat()).map(([key, text = key]) => html`<option key=${key} value=${key} selected=${key === value}>${text}</option>`)}
+  </select>`;
+
+export const Choice = ({ label, hint, ...more }) => html`<${Field} label=${label} hint=${hint}>${(id) => html`<${Select} id=${id} ...${more} />`}<//>`;
 
 /** A form starts with own_vhost(), which the list may correct when it has arrived. */
 export function Vhost({ value, onChange, disabled = false }) {
   const names = useStore(vhosts).map((v) => v.name);
   const is_known = names.includes(value);
   useEffect(() => { if (!disabled && !is_known && names.length > 0) onChange(own_vhost()); }, [is_known, names.length]);
-  return html`<${Choice} label="Vhost" value=${value} onChange=${onChange} disabled=${disabled} options=${(is_known ? names : [value]).map((name) => [name, name])} />`;
+  return html`<${Choice} label="Vhost" value=${value} onChange=${onChange} disabled=${disabled} options=${is_known ? names : [value]} />`;
 }
+
+/** The first row of a form with the values `name` and `vhost`. */
+export const NameAndVhost = ({ field, disabled = false, children }) => html`
+  <div class="row"><${Text} label="Name" ...${field('name')} is_name required disabled=${disabled} /><${Vhost} ...${field('vhost')} disabled=${disabled} />${children}</div>`;
 
 export const Check = ({ label, value, onChange, hint }) => html`
   <label class="check"><input type="checkbox" checked=${value} onChange=${(e) => onChange(e.target.checked)} />
@@ -65,9 +66,7 @@ export const Check = ({ label, value, onChange, hint }) => html`
 export const rows_of = (object) => Object.entries(object ?? {}).map(([key, value]) =>
   ({ key, kept: value, value: typeof value === 'string' ? value : JSON.stringify(value), kind: typeof value === 'string' ? 'text' : 'auto' }));
 
-/**
- * The object that the rows say. Throws an Error that names the row.
- */
+/** The object that the rows say. Throws an Error that names the row. */
 export function object_of(rows) {
   const out = new Map();
   for (const { key, value, kind, kept } of rows) {
@@ -100,7 +99,7 @@ export function exact(text) {
 export const with_texts = (rows, keys) => rows.map((row) => (keys.includes(row.key.trim()) ? { ...row, kind: 'text' } : row));
 
 /** Rows of key and value. `known`: {key: what it is for}, offered while one types. */
-export function Pairs({ label, rows, onChange, known = {}, hint }) {
+export function Pairs({ label, value: rows, onChange, known = {}, hint }) {
   const id = useId();
   const change = (i, changes) => onChange(rows.map((row, k) => (k === i ? { ...row, ...changes, kept: undefined } : row)));
   return html`
@@ -112,10 +111,7 @@ export function Pairs({ label, rows, onChange, known = {}, hint }) {
             autocomplete="off" onInput=${(e) => change(i, { key: e.target.value })} />
           <input aria-label="Value ${i + 1}" placeholder="value" value=${row.value} spellcheck=${false} autocomplete="off"
             onInput=${(e) => change(i, { value: e.target.value })} />
-          <select aria-label="Type ${i + 1}" value=${row.kind} onChange=${(e) => change(i, { kind: e.target.value })}>
-            <option value="auto" selected=${row.kind === 'auto'}>auto</option>
-            <option value="text" selected=${row.kind === 'text'}>text</option>
-          </select>
+          <${Select} aria-label="Type ${i + 1}" value=${row.kind} onChange=${(kind) => change(i, { kind })} options=${['auto', 'text']} />
           <button type="button" class="plain" aria-label="Remove row ${i + 1}"
             onClick=${() => onChange(rows.filter((_, k) => k !== i))}>✕</button>
           ${Object.hasOwn(known, row.key) && html`<span class="hint">${known[row.key]}</span>`}

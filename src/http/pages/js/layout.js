@@ -1,6 +1,7 @@
 // The frame of every page: name, menu, vhost, refresh, light or dark, who is logged in.
 import { changes, log_out_everywhere, may, reach, session, take_undone, vhost_header } from './api.js';
 import { Dialogs, ask, failed } from './dialog.js';
+import { Select } from './form.js';
 import { clock, failures_in, short_count, visible } from './format.js';
 import { Icon, Logo } from './icons.js';
 import { html, useEffect, useState } from './lib.js';
@@ -23,7 +24,7 @@ const allowed = (pages) => pages.filter(([, , , tag]) => !tag || may()[tag]);
 const all_pages = () => allowed(MENU.flatMap(([, pages]) => pages));
 
 function help() {
-  return ask('Keyboard shortcuts', () => html`
+  return ask('Keyboard shortcuts', html`
     <dl class="keys">
       <div><dt><kbd>/</kbd></dt><dd>Filter the list</dd></div>
       ${all_pages().map(([way, name, key]) => html`<div key=${way}><dt><kbd>g</kbd> <kbd>${key}</kbd></dt><dd>${name}</dd></div>`)}
@@ -95,27 +96,13 @@ function VhostChoice() {
   const chosen = useStore(scope);
   const names = useStore(vhosts).map((v) => v.name);
   if (names.length < 2 && !chosen) return null;
-  return html`<select aria-label="Virtual host" title="Virtual host" value=${chosen} onChange=${(e) => scope.write(e.target.value)}>
-      <option value="" selected=${chosen === ''}>all vhosts</option>
-      ${names.map((name) => html`<option key=${name} value=${name} selected=${name === chosen}>${name}</option>`)}
-    </select>`;
+  return html`<${Select} aria-label="Virtual host" title="Virtual host" value=${chosen} onChange=${scope.write} options=${[['', 'all vhosts'], ...names]} />`;
 }
 
-const RefreshChoice = () => {
-  const seconds = useStore(refresh);
-  return html`<select aria-label="Refresh" title="Refresh interval" onChange=${(e) => refresh.write(Number(e.target.value))}>
-      ${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'no refresh']].map(([n, text]) => html`
-        <option key=${n} value=${n} selected=${n === seconds}>${text}</option>`)}
-    </select>`;
-};
+const RefreshChoice = () => html`<${Select} aria-label="Refresh" title="Refresh interval" value=${useStore(refresh)} onChange=${(seconds) => refresh.write(Number(seconds))}
+  options=${[[2, 'every 2 s'], [5, 'every 5 s'], [30, 'every 30 s'], [0, 'no refresh']]} />`;
 
-const ThemeChoice = () => {
-  const now = useStore(choice);
-  return html`<select aria-label="Theme" title="Theme" onChange=${(e) => choice.write(e.target.value)}>
-      ${[['', 'system theme'], ['light', 'light'], ['dark', 'dark']].map(([key, text]) => html`
-        <option key=${key} value=${key} selected=${key === now}>${text}</option>`)}
-    </select>`;
-};
+const ThemeChoice = () => html`<${Select} aria-label="Theme" title="Theme" value=${useStore(choice)} onChange=${choice.write} options=${[['', 'system theme'], 'light', 'dark']} />`;
 
 export const search_link = (text) => link(['failures'], { text, state: 'any' });
 

@@ -1,10 +1,10 @@
 // The one place that knows the libraries.
-import { createContext, h, render, Fragment } from '../vendor/preact.mjs';
+import { createContext, h, render } from '../vendor/preact.mjs';
 import htm from '../vendor/htm.mjs';
 
 export const html = htm.bind(h);
-export { createContext, render, Fragment };
-export { useState, useEffect, useLayoutEffect, useRef, useMemo, useCallback, useContext } from '../vendor/hooks.mjs';
+export { createContext, render };
+export { useState, useEffect, useLayoutEffect, useRef, useMemo, useContext, useId } from '../vendor/hooks.mjs';
 
 /** A value that components can watch: read(), write(value), watch(fn) -> a function that ends it. */
 export function store(value) {

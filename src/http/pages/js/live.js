@@ -1,7 +1,7 @@
 // What is shown follows the broker: a path is read again every few seconds while it is shown and the tab is looked at.
 import { changes, get } from './api.js';
-import { keep, store, useCallback, useEffect, useRef, useState } from './lib.js';
-import { useStore } from './use.js';
+import { keep, store, useState } from './lib.js';
+import { useRepeated, useStore } from './use.js';
 
 const kept = Number(keep.get(localStorage, 'refresh'));
 /** Seconds between two looks; 0: only when asked. */
@@ -37,42 +37,16 @@ export function useLive(path, { every = true, least_s = 0, headers = {}, patienc
   const changed = useStore(changes);
   const [state, set] = useState({ data: null, error: null, at: 0, path: null });
   const [asked, ask] = useState(0);
-  const extra = useRef(headers);
-  extra.current = headers;
-  const extra_text = JSON.stringify(headers);
-
-  useEffect(() => {
-    if (path === null) return undefined;
-    let ended = false;
-    let timer = 0;
-    const controller = new AbortController();
-    let took_ms = 0;
-    async function look() {
-      const began = performance.now();
-      try {
-        const data = await get(path, { signal: controller.signal, headers: extra.current, patience_ms });
-        took_ms = performance.now() - began;
-        if (!ended) latest[path]?.write(data);
-        if (!ended) set({ data, error: null, at: Date.now(), path, asked });
-      } catch (error) {
-        if (!ended && error.name !== 'AbortError') {
-          set((old) => ({ ...old, data: old.path === path ? old.data : null, error, path, asked }));
-        }
-      }
-      wait();
-    }
-    function wait() {
-      if (ended || !every || seconds === 0) return;
-      timer = setTimeout(() => (document.hidden ? wait() : look()), Math.max(seconds * 1000, least_s * 1000, Math.min(PAUSE_FACTOR * took_ms, PAUSE_MAX_MS)));
-    }
-    look();
-    return () => {
-      ended = true;
-      clearTimeout(timer);
-      controller.abort();
-    };
-  }, [path, extra_text, every, seconds, asked, changed]);
-
-  const again = useCallback(() => ask((n) => n + 1), []);
-  return { ...state, busy: path !== null && (state.path !== path || state.asked !== asked), again };
+  const source = JSON.stringify([path, headers]);
+  useRepeated(async (signal) => {
+    if (path === null) return 0;
+    const began = performance.now();
+    const { data = null, error = null } = await get(path, { signal, headers, patience_ms }).then((data) => ({ data }), (error) => ({ error }));
+    if (signal.aborted) return 0;
+    if (!error) latest[path]?.write(data);
+    set((old) => (error ? { ...old, data: old.source === source ? old.data : null, error, path, source, asked } : { data, error, at: Date.now(), path, source, asked }));
+    const rest_ms = error ? 0 : Math.min(PAUSE_FACTOR * (performance.now() - began), PAUSE_MAX_MS);
+    return every && seconds > 0 ? Math.max(seconds * 1000, least_s * 1000, rest_ms) : 0;
+  }, [source, every, seconds, asked, changed]);
+  return { ...state, busy: path !== null && (state.path !== path || state.asked !== asked), again: () => ask((n) => n + 1) };
 }

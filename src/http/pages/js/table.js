@@ -1,9 +1,10 @@
 // Lists: a toolbar (filter, pages) and a table; sorting, filtering and paging are the API's. What is chosen is in the
 // address. On a narrow screen each row becomes a small list of name and value.
-import { ApiError, query } from './api.js';
+import { ApiError, query, vhost_header } from './api.js';
+import { Check, Select } from './form.js';
 import { count } from './format.js';
 import { html, useEffect, useRef, useState } from './lib.js';
-import { useLive } from './live.js';
+import { scope, useLive } from './live.js';
 import { Count, Empty, Loaded, Name, Rate } from './parts.js';
 import { search_for, route } from './route.js';
 import { useNarrow, useSettled, useStore } from './use.js';
@@ -88,9 +89,7 @@ const Pager = ({ page, pages, filtered, total, size, change }) => html`
       <button aria-label="Next page" disabled=${page >= pages} onClick=${() => change({ page: page + 1 })}>›</button>
       <button aria-label="Last page" disabled=${page >= pages} onClick=${() => change({ page: pages })}>»</button>`}
     ${total > Number(PAGE_SIZES[0]) && html`
-      <select aria-label="Rows per page" value=${size} onChange=${(e) => change({ size: e.target.value, page: '' })}>
-        ${PAGE_SIZES.map((n) => html`<option key=${n} value=${n} selected=${n === String(size)}>${n} per page</option>`)}
-      </select>`}
+      <${Select} aria-label="Rows per page" value=${size} onChange=${(to) => change({ size: to, page: '' })} options=${PAGE_SIZES.map((n) => [n, `${n} per page`])} />`}
   </div>`;
 
 /** The text that names must hold; it is in the address once one pauses. */
@@ -113,35 +112,34 @@ function Filter({ search, change, what }) {
     <div class="filter">
       <input type="search" data-filter aria-label="Filter ${what}" placeholder="Filter ${what}  ( / )" value=${text}
         onInput=${(e) => set_text(e.target.value)} spellcheck=${false} autocomplete="off" />
-      <label class="check"><input type="checkbox" checked=${search.regex === '1'}
-        onChange=${(e) => change({ regex: e.target.checked ? '1' : '', page: '' })} /><span>regex</span></label>
+      <${Check} label="regex" value=${search.regex === '1'} onChange=${(on) => change({ regex: on ? '1' : '', page: '' })} />
     </div>`;
 }
 
 /**
- * A list that the API pages. `path`: null while it is not known. `fixed`: more parameters of the query. `orders` are
- * {sort, label} without a column. `empty` is a sentence, and `instead` replaces it.
+ * A list that the API pages. `fixed`: more parameters of the query. `orders` are
+ * {sort, label} without a column. `empty` is a sentence, and `instead` replaces it. A `scoped` list follows the vhost of the top bar.
  */
 export function List({ path, what, columns, row_key, row_name, sort: first_sort, reverse: first_reverse = false, fixed = {}, empty, tools,
-  selected, onSelect, filter = true, more_filters, headers, orders = [], instead }) {
+  selected, onSelect, more_filters, scoped = false, orders = [], instead }) {
   const narrow = useNarrow();
   const { search } = useStore(route);
+  const vhost = useStore(scope);
   const sort = search.sort ?? first_sort;
   const reverse = search.sort ? search.desc === '1' : first_reverse;
   const size = search.size ?? '50';
   const page = Math.max(1, Number(search.page) || 1);
   const names = { name: search.name, use_regex: search.name && search.regex === '1' };
-  const live = useLive(path === null ? null : query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers });
+  const live = useLive(query(path, { page, page_size: size, sort, sort_reverse: reverse, ...names, ...fixed }), { headers: vhost_header(scoped && vhost) });
   useEffect(() => {   // what was on this page is gone
     if (live.error instanceof ApiError && live.error.message.startsWith('page out of range')) change({ page: '' }, true);
   }, [live.error]);
   const change = search_for;
   const on_sort = (by, down) => change({ sort: by, desc: down ? '1' : '', page: '' });
   const sortable = [...orders, ...columns.filter((c) => c.sort)];
+  const is_sortable = sortable.some((c) => c.sort === sort);
 
-  // A list that is not paged is answered as a bare array.
-  const body = Array.isArray(live.data)
-    ? { items: live.data, page: 1, page_count: 1, filtered_count: live.data.length, total_count: live.data.length } : live.data;
+  const body = live.data;
   useEffect(() => {   // An action on the selection must not reach rows that are no longer shown.
     const shown = body?.items.map(row_key).filter((key) => selected?.has(key)) ?? [];
     if (shown.length < (selected?.size ?? 0)) onSelect(new Set(shown));
@@ -149,19 +147,17 @@ export function List({ path, what, columns, row_key, row_name, sort: first_sort,
   const busy = search.name || body?.total_count > 0;   // also when the filter is what is wrong
   return html`
     ${(busy || tools) && html`<div class="toolbar">
-      ${filter && busy && html`<${Filter} search=${search} change=${change} what=${what} />`}
+      ${busy && html`<${Filter} search=${search} change=${change} what=${what} />`}
       ${busy && more_filters}
       ${(narrow || orders.length > 0) && busy && sortable.length > 0 && html`
-        <select aria-label="Sort by" onChange=${(e) => on_sort(e.target.value, Boolean(sortable.find((c) => c.sort === e.target.value)?.num))}>
-          ${!sortable.some((c) => c.sort === sort) && html`<option value="">sort by …</option>`}
-          ${sortable.map((c) => html`<option key=${c.sort} value=${c.sort} selected=${c.sort === sort}>by ${c.label}</option>`)}
-        </select>`}
+        <${Select} aria-label="Sort by" value=${is_sortable ? sort : ''} onChange=${(by) => on_sort(by, Boolean(sortable.find((c) => c.sort === by)?.num))}
+          options=${[...is_sortable ? [] : [['', 'sort by …']], ...sortable.map((c) => [c.sort, `by ${c.label}`])]} />`}
       ${tools}
       <span class="spring" />
       ${busy && body && html`<${Pager} page=${body.page} pages=${body.page_count} filtered=${body.filtered_count}
           total=${body.total_count} size=${size} change=${change} />`}
     </div>`}
-    <${Loaded} live=${{ ...live, data: body }}>
+    <${Loaded} live=${live}>
       ${() => body.items.length === 0
         ? (!search.name && instead) || html`<${Empty}>${search.name ? html`No ${what} with "${search.name}" in the name. <button class="plain"
               onClick=${() => change({ name: '', page: '' })}>Show all</button>` : empty}<//>`

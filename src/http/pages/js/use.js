@@ -10,17 +10,33 @@ export function useStore(from) {
   return value;
 }
 
+const media = matchMedia('(max-width: 760px)');
+const narrow = store(media.matches);
+media.addEventListener('change', () => narrow.write(media.matches));
 /** True below the width at which tables become lists and the menu folds. The same number is in base.css. */
-export function useNarrow() {
-  const query = '(max-width: 760px)';
-  const [narrow, set] = useState(matchMedia(query).matches);
-  useEffect(() => {
-    const media = matchMedia(query);
-    const changed = () => set(media.matches);
-    media.addEventListener('change', changed);
-    return () => media.removeEventListener('change', changed);
-  }, []);
-  return narrow;
+export const useNarrow = () => useStore(narrow);
+
+/** Calls `work(signal)` whenever `inputs` change, and aborts the signal of the call before. */
+export const useWork = (work, inputs) => useEffect(() => {
+  const outdated = new AbortController();
+  work(outdated.signal);
+  return () => outdated.abort();
+}, inputs);
+
+/** The same, again and again while the tab is looked at. `look` returns the pause until the next time in ms, or 0 to end. */
+export const useRepeated = (look, inputs) => useWork(async (signal) => {
+  for (let pause_ms = await look(signal); pause_ms > 0;) {
+    await new Promise((go) => { setTimeout(go, pause_ms); });
+    if (signal.aborted) return;
+    if (!document.hidden) pause_ms = await look(signal);
+  }
+}, inputs);
+
+/** A signal that is aborted when the component goes. */
+export function useLeaving() {
+  const [leaving] = useState(() => new AbortController());
+  useEffect(() => () => leaving.abort(), []);
+  return leaving.signal;
 }
 
 const second = store(Date.now());

@@ -1,7 +1,7 @@
 // Policies: arguments for queues and exchanges by their names, changed without declaring anything again.
 import { may, path } from '../js/api.js';
 import { Change, add, confirm_change, edit, to_delete, to_put } from '../js/change.js';
-import { Choice, Pairs, Text, Vhost, exact, object_of, rows_of, useForm } from '../js/form.js';
+import { Choice, NameAndVhost, Pairs, Text, exact, object_of, rows_of, useForm } from '../js/form.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
 import { own_vhost, scope } from '../js/live.js';
@@ -30,7 +30,7 @@ const path_of = (kind, { vhost, name }) => `${kind}/` + path`${vhost}/${name}`;
 
 /** @param {{kind: string, policy?: any}} properties */
 function Edit({ kind, policy }) {
-  const [v, change, field] = useForm({ vhost: policy?.vhost ?? own_vhost(), name: policy?.name ?? '', pattern: policy?.pattern ?? '',
+  const [v, , field] = useForm({ vhost: policy?.vhost ?? own_vhost(), name: policy?.name ?? '', pattern: policy?.pattern ?? '',
     apply: policy?.['apply-to'] ?? 'queues', priority: String(policy?.priority ?? 0), rows: policy ? rows_of(policy.definition) : [{ key: '', value: '', kind: 'auto' }] });
   const is_complete = policy || (v.name && v.pattern && v.rows.some((row) => row.key));
   const request = () => (is_complete
@@ -38,16 +38,13 @@ function Edit({ kind, policy }) {
   const applies = kind === 'policies' ? [['all', 'queues and exchanges'], ...QUEUES, ['exchanges', 'exchanges']] : QUEUES;
   return html`
     <${Change} live action="Apply" request=${request}>
-      <div class="row">
-        <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(policy)} />
-        <${Vhost} ...${field('vhost')} disabled=${Boolean(policy)} />
-      </div>
+      <${NameAndVhost} field=${field} disabled=${Boolean(policy)} />
       <div class="row">
         <${Text} label="Pattern" ...${field('pattern')} required=${!policy} hint="a regular expression such as ^orders; .* matches every name" />
         <${Choice} label="Applies to" ...${field('apply')} options=${applies} />
         <${Text} label="Priority" type="number" ...${field('priority')} hint="the matching policy with the highest priority applies" />
       </div>
-      <${Pairs} label="Definition" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${KNOWN}
+      <${Pairs} label="Definition" ...${field('rows')} known=${KNOWN}
         hint="For retries, set protect to true." />
     <//>`;
 }

@@ -2,7 +2,7 @@
 import { may, path } from '../js/api.js';
 import { Change, add, confirm_change, dry_run_of, edit, to_delete, to_put } from '../js/change.js';
 import { ask, failed } from '../js/dialog.js';
-import { Area, Check, Choice, Text, Vhost, exact, useForm } from '../js/form.js';
+import { Area, Check, Choice, NameAndVhost, Text, exact, useForm } from '../js/form.js';
 import { count } from '../js/format.js';
 import { html, useState } from '../js/lib.js';
 import { own_vhost } from '../js/live.js';
@@ -60,10 +60,7 @@ function Edit({ rule }) {
     ...as_stored({ ...(has.retries && retry_values(texts)), ...(has.flow && filled_in(flow)) }, rule) }));
   return html`
     <${Change} live action="Save the rule" request=${request} more=${(coverage) => html`<${Coverage} of=${coverage} />`}>
-      <div class="row">
-        <${Text} label="Name" ...${field('name')} is_name required disabled=${Boolean(rule)} />
-        <${Vhost} ...${field('vhost')} disabled=${Boolean(rule)} />
-      </div>
+      <${NameAndVhost} field=${field} disabled=${Boolean(rule)} />
       <div class="row">
         <${Text} label="Pattern" ...${field('pattern')} required=${!rule}
           hint="a regular expression such as ^orders; .* matches every queue" />
@@ -97,7 +94,7 @@ const remove = (rule) => confirm_change(`Remove the retry rule ${rule.name}?`, '
 /** Only a dry run names the queues. */
 const show_covered = (rule) => dry_run_of(to_put(rule_path(rule), { ...rule, skipped: undefined }))
   .then((coverage) => ask(`Queues of retry rule ${rule.name}`, html`<${Coverage} of=${coverage} />`), (error) => failed(error.message));
-const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, () => html`<${Skipped} of=${rule} />`);
+const show_skipped = (rule) => ask(`Queues that retry rule ${rule.name} skips`, html`<${Skipped} of=${rule} />`);
 
 /** A number of queues, which is a button if there are any and `show` can name them. */
 const QueueCount = ({ of, label, show }) => (of > 0 && show
@@ -121,7 +118,7 @@ export function RetryRules({ vhost }) {
     buttons_column((r) => r.name, (r) => writes && [['Change …', () => change(r)], ['Remove …', () => remove(r), true]]),
   ];
   return html`
-    <${List} what="retry rules" path=${vhost ? path`retry-rules/${vhost}` : 'retry-rules'} columns=${columns}
+    <${List} what="retry rules" path="retry-rules" scoped columns=${columns}
       row_key=${(r) => JSON.stringify([r.vhost, r.name])} sort="name"
       empty="There are no retry rules. A rule gives retries or flow settings to all queues whose names match a pattern, without changes to the programs that declare them." />
     ${!writes && html`<p class="quiet">Changing rules needs the tag policymaker.</p>`}

@@ -1,7 +1,7 @@
 // Schedules: what each publishes and when, how its last run went, and the form that sets one.
 import { is_me, may, path, query } from '../js/api.js';
 import { Change, act, add, confirm_change, edit, to_delete, to_post, to_put } from '../js/change.js';
-import { Text, Vhost, useForm } from '../js/form.js';
+import { NameAndVhost, Text, useForm } from '../js/form.js';
 import { exact_duration, visible } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -46,10 +46,7 @@ function Edit({ old }) {
   const request = () => to_put(with_owner(path_of(v), v.owner), { ...filled_in({ cron, time_zone, late_max, id_header }), exchange, routing_key, ...message_of(v) });
   return html`
     <${Change} action=${old ? 'Save' : 'Add'} request=${request}>
-      ${!old && html`<div class="row">
-        <${Text} label="Name" ...${field('name')} required is_name />
-        <${Vhost} ...${field('vhost')} />
-      </div>`}
+      ${!old && html`<${NameAndVhost} field=${field} />`}
       <${OwnerField} value=${v.owner} change=${change} />
       <div class="row three">
         <${Text} label="Cron line" ...${field('cron')} required placeholder="30 2 * * MON-FRI" hint="minute, hour, day, month and weekday; or @daily" />

@@ -1,10 +1,10 @@
 // Looking into a stream. Where it begins and its filter are in the address.
 import { changes, look, path } from '../js/api.js';
 import { count, parse_exactly } from '../js/format.js';
-import { html, useEffect, useState } from '../js/lib.js';
+import { html, useState } from '../js/lib.js';
 import { Empty, Problem } from '../js/parts.js';
 import { route, search_for } from '../js/route.js';
-import { useStore } from '../js/use.js';
+import { useStore, useWork } from '../js/use.js';
 import { Condition, Filter, STORED_HIDDEN, filter_of } from '../views/message_filter.js';
 import { MessageTable } from '../views/message_table.js';
 import { POINT_HINT, point_of } from './point.js';
@@ -31,13 +31,11 @@ export function StreamMessages({ q, replay }) {
   const [page, show] = useState({ messages: [], busy: true });
   const [asked, ask_again] = useState(0);
   const changed = useStore(changes);
-  useEffect(() => {
-    const controller = new AbortController();
-    const show_if_wanted = (result) => { if (!controller.signal.aborted) show(result); };
+  useWork((signal) => {
+    const show_if_wanted = (result) => { if (!signal.aborted) show(result); };
     show({ messages: [], busy: true });
-    read_pages(path`queues/${q.vhost}/${q.name}/stream`, { offset: point_of(from), filter }, controller.signal, show_if_wanted)
+    read_pages(path`queues/${q.vhost}/${q.name}/stream`, { offset: point_of(from), filter }, signal, show_if_wanted)
       .catch((error) => show_if_wanted({ messages: [], error }));
-    return () => controller.abort();
   }, [q.vhost, q.name, from, JSON.stringify(filter), asked, changed]);
   const begin_at = (point) => (point === from ? ask_again(asked + 1) : search_for({ from: point }));
   return html`

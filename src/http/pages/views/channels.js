@@ -1,12 +1,10 @@
 // Channels of all connections.
-import { may, vhost_header } from '../js/api.js';
+import { may } from '../js/api.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { scope } from '../js/live.js';
 import { Badge, Count, Name, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List, VHOST_COLUMN, count_column, rate_column } from '../js/table.js';
-import { useStore } from '../js/use.js';
 
 export const CHANNEL_COLUMNS = [
   { key: 'name', label: 'Channel', sort: 'name',
@@ -28,10 +26,7 @@ export const CHANNEL_COLUMNS = [
   rate_column('reject', 'Reject /s', { wide: true }),
 ];
 
-export function Channels() {
-  const vhost = useStore(scope);
-  return html`
-    <${Title}>Channels<//>
-    <${List} what="channels" path="channels" headers=${vhost_header(vhost)} columns=${CHANNEL_COLUMNS}
-      row_key=${(c) => c.name} sort="name" empty=${may().monitoring ? 'No channels are open.' : 'You have no open channels.'} />`;
-}
+export const Channels = () => html`
+  <${Title}>Channels<//>
+  <${List} what="channels" path="channels" scoped columns=${CHANNEL_COLUMNS}
+    row_key=${(c) => c.name} sort="name" empty=${may().monitoring ? 'No channels are open.' : 'You have no open channels.'} />`;

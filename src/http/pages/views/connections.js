@@ -1,12 +1,10 @@
 // Connections of clients.
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { scope } from '../js/live.js';
 import { Badge, Bytes, Name, Time, user_of } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List, VHOST_COLUMN, count_column } from '../js/table.js';
-import { useStore } from '../js/use.js';
-import { may, vhost_header } from '../js/api.js';
+import { may } from '../js/api.js';
 
 /** What the client says it is. */
 export function client_of(c) {
@@ -30,11 +28,8 @@ const COLUMNS = [
   { key: 'since', label: 'Connected at', sort: 'connected_at', num: true, wide: true, cell: (c) => html`<${Time} at=${c.connected_at} />` },
 ];
 
-export function Connections() {
-  const vhost = useStore(scope);
-  return html`
-    <${Title}>Connections<//>
-    <${List} what="connections" path="connections" headers=${vhost_header(vhost)} columns=${COLUMNS}
-      row_key=${(c) => c.name} sort="connected_at" reverse=${true}
-      empty=${`${may().monitoring ? 'No clients are connected.' : 'You have no connections.'} The overview shows the AMQP address under Listeners.`} />`;
-}
+export const Connections = () => html`
+  <${Title}>Connections<//>
+  <${List} what="connections" path="connections" scoped columns=${COLUMNS}
+    row_key=${(c) => c.name} sort="connected_at" reverse=${true}
+    empty=${`${may().monitoring ? 'No clients are connected.' : 'You have no connections.'} The overview shows the AMQP address under Listeners.`} />`;

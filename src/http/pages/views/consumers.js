@@ -1,13 +1,11 @@
 // Consumers of all queues.
-import { may, path } from '../js/api.js';
+import { may } from '../js/api.js';
 import { value_text } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
-import { scope } from '../js/live.js';
 import { Badge, Name, QueueLink } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { List, count_column } from '../js/table.js';
-import { useStore } from '../js/use.js';
 
 export const CONSUMER_COLUMNS = [
   { key: 'queue', label: 'Queue', sort: 'queue.name', cell: (c) => html`<${QueueLink} vhost=${c.queue.vhost} name=${c.queue.name} />` },
@@ -26,10 +24,7 @@ export const CONSUMER_COLUMNS = [
 ];
 export const consumer_key = (c) => `${c.queue?.name} ${c.consumer_tag} ${c.channel_details?.name}`;
 
-export function Consumers() {
-  const vhost = useStore(scope);
-  return html`
-    <${Title}>Consumers<//>
-    <${List} what="consumer tags" path=${vhost ? path`consumers/${vhost}` : 'consumers'} columns=${CONSUMER_COLUMNS} row_key=${consumer_key}
-      sort="queue.name" empty=${may().monitoring ? 'There are no consumers. Messages stay in their queues until a consumer subscribes (basic.consume).' : 'You have no consumers.'} />`;
-}
+export const Consumers = () => html`
+  <${Title}>Consumers<//>
+  <${List} what="consumer tags" path="consumers" scoped columns=${CONSUMER_COLUMNS} row_key=${consumer_key}
+    sort="queue.name" empty=${may().monitoring ? 'There are no consumers. Messages stay in their queues until a consumer subscribes (basic.consume).' : 'You have no consumers.'} />`;

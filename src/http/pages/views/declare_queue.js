@@ -1,7 +1,7 @@
 // Declaring a queue, with its retries as fields rather than as names to remember.
 import { path } from '../js/api.js';
 import { Change, add, to_put } from '../js/change.js';
-import { Check, Choice, Pairs, Text, Vhost, object_of, useForm, with_texts } from '../js/form.js';
+import { Check, Choice, NameAndVhost, Pairs, Text, object_of, useForm, with_texts } from '../js/form.js';
 import { html, useState } from '../js/lib.js';
 import { own_vhost } from '../js/live.js';
 import { FLOW_KEYS, Preview, RetryFields, SUGGESTED_RETRY, argument_of, retry_values } from './schedule.js';
@@ -28,7 +28,7 @@ const TYPES = [['', 'the default of the vhost'], ['classic', 'classic'], ['quoru
 const STREAM_ARGUMENTS = { 'x-max-length': 'number of messages to keep', 'x-stream-max-segment-size-bytes': 'size of the segments, which retention removes whole' };
 
 function DeclareQueue() {
-  const [v, change, field] = useForm({ vhost: own_vhost(), name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
+  const [v, , field] = useForm({ vhost: own_vhost(), name: '', type: '', age: '', mib: '', durable: true, auto_delete: false, dead: '', rows: [] });
   const [retries, set_retries] = useState(false);
   const [retry, set_retry] = useState({ ...SUGGESTED_RETRY, limit: '10' });
   const stream = v.type === 'stream';
@@ -46,10 +46,7 @@ function DeclareQueue() {
   };
   return html`
     <${Change} action="Declare" request=${request}>
-      <div class="row">
-        <${Text} label="Name" ...${field('name')} required is_name />
-        <${Vhost} ...${field('vhost')} />
-      </div>
+      <${NameAndVhost} field=${field} />
       <${Choice} label="Queue type" ...${field('type')} options=${TYPES} />
       ${stream ? html`<div class="row two">
         <${Text} label="Keep for" placeholder="no limit" hint="such as 12h, 7d, 3M (months) or 1Y" ...${field('age')} />
@@ -63,7 +60,7 @@ function DeclareQueue() {
       ${retries && html`<fieldset class="inset"><legend>Retries</legend>
         <${RetryFields} values=${retry} change=${(changes) => set_retry({ ...retry, ...changes })} />
         <${Preview} texts=${retry} /></fieldset>`}`}
-      <${Pairs} label="More arguments" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${stream ? STREAM_ARGUMENTS : QUEUE_ARGUMENTS} />
+      <${Pairs} label="More arguments" ...${field('rows')} known=${stream ? STREAM_ARGUMENTS : QUEUE_ARGUMENTS} />
     <//>`;
 }
 

@@ -9,7 +9,7 @@ import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
 import { Empty, ExchangeLink, Facts, Figure, Figures, Loaded, Panel, QueueLink, Table } from '../js/parts.js';
 import { go } from '../js/route.js';
-import { ROWS_AT_ONCE, Rows } from '../js/table.js';
+import { ROWS_AT_ONCE, Rows, buttons_column } from '../js/table.js';
 import { useSettled } from '../js/use.js';
 import { RecentChanges } from './timeline.js';
 import { ExchangeFeatures } from './exchanges.js';
@@ -32,8 +32,7 @@ export function Bindings({ live, vhost, end, none }) {
         : html`<${ExchangeLink} vhost=${vhost} name=${b.destination} /> <span class="quiet">exchange</span>` },
     { key: 'key', label: 'Key', cell: (b) => html`<span class="name mono">${b.routing_key}</span>` },
     { key: 'arguments', label: 'Arguments', cell: (b) => (Object.keys(b.arguments ?? {}).length ? html`<${Table} of=${b.arguments} />` : '') },
-    { key: 'drop', label: '', num: true, cell: (b) => b.source !== '' && html`
-        <button class="small danger" aria-label="Remove the binding ${b.routing_key}" onClick=${() => drop(b)}>Remove …</button>` },
+    buttons_column((b) => `the binding ${b.routing_key}`, (b) => b.source !== '' && [['Remove …', () => drop(b), true]]),
   ];
   return html`<${Loaded} live=${live}>${(page) => page.items.length === 0 ? html`<${Empty}>${none}<//>`
     : html`<${Rows} label="Bindings" columns=${columns} rows=${page.items} total=${page.total_count}
@@ -42,7 +41,7 @@ export function Bindings({ live, vhost, end, none }) {
 
 /** `from` (exchange) or `to` (queue) is given, the other is typed. */
 export function Bind({ vhost, from, to }) {
-  const [v, change, field] = useForm({ kind: 'queue', other: '', key: '', rows: [] });
+  const [v, , field] = useForm({ kind: 'queue', other: '', key: '', rows: [] });
   const pair = { source: from ?? v.other, destination: to ?? v.other, destination_type: to !== undefined ? 'queue' : v.kind };
   const request = () => to_post(pair_path(vhost, pair), { routing_key: v.key, arguments: object_of(v.rows) });
   const kinds = to === undefined && v.kind === 'queue' ? path`queues/${vhost}` : path`exchanges/${vhost}`;
@@ -56,7 +55,7 @@ export function Bind({ vhost, from, to }) {
         <${Text} label="Routing key" ...${field('key')} hint="for a topic exchange, * matches one word and # matches zero or more" />
       </div>
       <datalist id="bind-names">${offered.map((n) => html`<option key=${n} value=${n} />`)}</datalist>
-      <${Pairs} label="Arguments" rows=${v.rows} onChange=${(rows) => change({ rows })}
+      <${Pairs} label="Arguments" ...${field('rows')}
         known=${{ 'x-match': 'for a headers exchange: all or any' }} />
     <//>`;
 }

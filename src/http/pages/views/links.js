@@ -1,7 +1,7 @@
 // Shovels, webhooks and federation: what each link does or waits for, and the forms that add and change them.
 import { may, path, query } from '../js/api.js';
 import { Change, act, add, confirm_change, edit, to_delete, to_put } from '../js/change.js';
-import { Choice, Pairs, Text, Vhost, exact, object_of, rows_of, useForm, with_texts } from '../js/form.js';
+import { Choice, NameAndVhost, Pairs, Text, exact, object_of, rows_of, useForm, with_texts } from '../js/form.js';
 import { many, value_text } from '../js/format.js';
 import { Title } from '../js/layout.js';
 import { html } from '../js/lib.js';
@@ -81,14 +81,11 @@ function LinkForm({ form, old }) {
   };
   return html`
     <${Change} action=${old ? 'Save' : 'Add'} request=${request}>
-      ${old ? html`<p class="quiet">The link starts anew. ${MASK} stands for a secret, which stays unless you replace it.</p>` : html`<div class="row">
-        <${Text} label="Name" ...${field('name')} required is_name />
-        <${Vhost} ...${field('vhost')} />
-      </div>`}
+      ${old ? html`<p class="quiet">The link starts anew. ${MASK} stands for a secret, which stays unless you replace it.</p>` : html`<${NameAndVhost} field=${field} />`}
       <${OwnerField} value=${v.owner} change=${change} />
       ${form.fields.map((row, i) => html`<div class="row" key=${i}>${row.filter(([key]) => has_field(key)).map(([key, label, more]) => html`
         <${more.options ? Choice : Text} key=${key} label=${label} value=${v.texts[key] ?? ''} onChange=${(text) => change({ texts: { ...v.texts, [key]: text } })} ...${more} />`)}</div>`)}
-      <${Pairs} label="More keys" rows=${v.rows} onChange=${(rows) => change({ rows })} known=${form.known} />
+      <${Pairs} label="More keys" ...${field('rows')} known=${form.known} />
     <//>`;
 }
 

@@ -1,44 +1,29 @@
 // The broker's log, as it is written.
 import { get, query } from '../js/api.js';
+import { Check, Select } from '../js/form.js';
 import { clock, many, utc } from '../js/format.js';
 import { Title } from '../js/layout.js';
-import { html, useEffect, useLayoutEffect, useRef, useState } from '../js/lib.js';
+import { html, useLayoutEffect, useMemo, useRef, useState } from '../js/lib.js';
 import { refresh } from '../js/live.js';
 import { Empty, Problem } from '../js/parts.js';
-import { useStore } from '../js/use.js';
+import { useRepeated, useStore } from '../js/use.js';
 
 const LEVELS = ['trace', 'debug', 'info', 'warning', 'error', 'critical'];
 const KEPT = 2000;
 
 /** {lines, error}: the last lines of at least this level, and those that come; only what is new is asked for. */
 function useTail(level) {
-  const seconds = useStore(refresh) > 0 ? 1 : 0;   // lines come as they are written, or only when asked
+  const follows = useStore(refresh) > 0;
   const [state, set] = useState({ lines: null, error: null });
-  useEffect(() => {
-    let ended = false;
-    let timer = 0;
-    let last = 0;
-    let lines = [];
-    async function look() {
-      try {
-        const found = await get(query('logs', { level, after: last, count: last ? KEPT : 500 }));
-        if (ended) return;
-        // A number that is lower than ours: the broker has begun anew.
-        lines = found.last < last ? [] : [...lines, ...found.lines].slice(-KEPT);
-        last = found.last < last ? 0 : found.last;
-        set({ lines, error: null });
-      } catch (error) {
-        if (!ended) set({ lines: lines.length ? lines : null, error });
-      }
-      if (!ended && seconds > 0) timer = setTimeout(() => (document.hidden ? wait() : look()), seconds * 1000);
-    }
-    const wait = () => { timer = setTimeout(() => (document.hidden ? wait() : look()), 1000); };
-    look();
-    return () => {
-      ended = true;
-      clearTimeout(timer);
-    };
-  }, [level, seconds]);
+  const tail = useMemo(() => ({ last: 0, lines: [] }), [level, follows]);
+  useRepeated(async (signal) => {
+    const found = await get(query('logs', { level, after: tail.last, count: tail.last ? KEPT : 500 }), { signal }).catch((error) => ({ error }));
+    if (signal.aborted) return 0;
+    // A number that is lower than ours means that the broker has begun anew.
+    if (!found.error) Object.assign(tail, found.last < tail.last ? { last: 0, lines: [] } : { last: found.last, lines: [...tail.lines, ...found.lines].slice(-KEPT) });
+    set({ lines: found.error && tail.lines.length === 0 ? null : tail.lines, error: found.error ?? null });
+    return follows ? 1000 : 0;
+  }, [tail]);
   return state;
 }
 
@@ -59,14 +44,9 @@ export function Logs() {
     <${Title}>Logs<//>
     <div class="toolbar">
       <div class="filter"><input type="search" data-filter aria-label="Filter lines" placeholder="Filter lines  ( / )" value=${text} onInput=${(e) => set_text(e.target.value)} /></div>
-      <select aria-label="Minimum level" onChange=${(e) => set_level(e.target.value)}>
-        ${LEVELS.map((l) => html`<option key=${l} value=${l} selected=${l === level}>${l}${l === 'critical' ? '' : ' and above'}</option>`)}
-      </select>
-      <select aria-label="Category" onChange=${(e) => set_category(e.target.value)}>
-        <option value="" selected=${category === ''}>all categories</option>
-        ${categories.map((c) => html`<option key=${c} value=${c} selected=${c === category}>${c}</option>`)}
-      </select>
-      <label class="check"><input type="checkbox" checked=${follow} onChange=${(e) => set_follow(e.target.checked)} /><span>follow new lines</span></label>
+      <${Select} aria-label="Minimum level" value=${level} onChange=${set_level} options=${LEVELS.map((l) => [l, l === 'critical' ? l : `${l} and above`])} />
+      <${Select} aria-label="Category" value=${category} onChange=${set_category} options=${[['', 'all categories'], ...categories]} />
+      <${Check} label="follow new lines" value=${follow} onChange=${set_follow} />
       <span class="spring" /><span class="quiet">${many(shown.length, 'line')}</span>
     </div>
     <${Problem} error=${error} stale=${lines !== null} />

@@ -4,9 +4,10 @@ import { Change, to_post } from '../js/change.js';
 import { Form, ask, failed, save_file } from '../js/dialog.js';
 import { bytes, many } from '../js/format.js';
 import { Check, Choice, Text, useForm } from '../js/form.js';
-import { html, useEffect, useRef, useState } from '../js/lib.js';
+import { html, useState } from '../js/lib.js';
 import { FAILED, failed_states, sum_of } from './message_filter.js';
 import { Redrive, counted_in, phrase, with_count } from './redrive.js';
+import { useLeaving } from '../js/use.js';
 
 /** The browser holds an export until it is complete, so it has a limit. */
 const EXPORT_BYTES_MAX = 512 * 1024 * 1024;
@@ -69,11 +70,10 @@ function Action({ action, names, filter, matched }) {
     <//>`;
 }
 
-function Export({ close, vhost, filter, matched }) {
+function Export({ vhost, filter, matched }) {
   const [format, set_format] = useState('csv');
   const [size, set_size] = useState(null);
-  const leaving = useRef(new AbortController()).current;
-  useEffect(() => () => leaving.abort(), []);
+  const leaving = useLeaving();
   // The pages send the login themselves, so a plain link cannot fetch this. The pieces go into a blob and never become a string.
   function read(response) {
     let received = 0;
@@ -87,11 +87,11 @@ function Export({ close, vhost, filter, matched }) {
     });
   }
   async function send() {
-    const blob = await get(messages_path(vhost, { ...filter, format }), { patience_ms: 0, signal: leaving.signal, read });
+    const blob = await get(messages_path(vhost, { ...filter, format }), { patience_ms: 0, signal: leaving, read });
     save_file(blob, `tarrymq-messages-${new Date().toISOString().slice(0, 10)}.${format}`);
   }
   return html`
-    <${Form} close=${close} action="Export" send=${send}>
+    <${Form} action="Export" send=${send}>
       <div class="dry-run"><p>${many(sum_of(matched), 'message matches', 'messages match')}. An export changes nothing.</p></div>
       <${Choice} label="Format" value=${format} onChange=${set_format} options=${[['csv', 'CSV, for a spreadsheet'], ['jsonl', 'JSON lines, for a program']]}
         hint=${format === 'csv' ? 'Each row has the error and the first 24,000 bytes of the payload.' : 'Each line has the properties, the history and up to 8 MiB of the payload.'} />
@@ -118,7 +118,7 @@ export function Actions({ vhost, filter, matched, stored_in = filter.stored_in, 
       ${button('retry', 'primary')}${button('postpone')}${button('dead-letter')}
       ${movable.length > 0 && html`<button onClick=${move} title="Send dead or dropped messages to another queue, or only some of them back">Move to …</button>`}
       ${button('drop', 'danger')}
-      <button onClick=${() => ask(`Export ${what}`, (close) => html`<${Export} close=${close} vhost=${vhost} filter=${filter} matched=${matched} />`)}>Export …</button>
+      <button onClick=${() => ask(`Export ${what}`, html`<${Export} vhost=${vhost} filter=${filter} matched=${matched} />`)}>Export …</button>
     </div>`;
 }
 

@@ -34,7 +34,7 @@ function Summary({ m, filter, group_by }) {
   // Only a message that a search has found has a state, and an address.
   return html`
     <div class="one-line">${m.state ? html`<a class="name" href=${link(['failures', m.vhost, m.id], { find: given_id(m) })}>${marked(name, in_fields, 24)}</a>`
-      : html`<button class="plain name" onClick=${() => ask(visible(name), () => html`<${ReadMessage} m=${m} />`)}>${marked(name, in_fields, 24)}</button>`}
+      : html`<button class="plain name" onClick=${() => ask(visible(name), html`<${ReadMessage} m=${m} />`)}>${marked(name, in_fields, 24)}</button>`}
       ${id && html` <span class="below name">${marked(id, in_fields, 8)}</span>`}</div>
     <div class="below one-line">${group !== undefined && html`group <${Name}>${value_text(group)}<//> · `}
       <span class="name mono">${payload === null ? 'binary payload' : marked(payload, in_body, 16)}</span></div>

@@ -27,8 +27,8 @@ export const MessageFields = ({ values: v, change, ...more }) => html`
   <${Area} label="Payload" value=${v.payload} onChange=${(payload) => change({ payload })} ...${more} />
   <${Check} label="the payload is base64" value=${v.base64} onChange=${(base64) => change({ base64 })} />
   <${Check} label="persistent" hint="survives a restart if the queue is durable" value=${v.persistent} onChange=${(persistent) => change({ persistent })} />
-  <${Pairs} label="Headers" rows=${v.headers} onChange=${(headers) => change({ headers })} />
-  <${Pairs} label="Properties" rows=${v.properties} onChange=${(properties) => change({ properties })} known=${PROPERTIES} />`;
+  <${Pairs} label="Headers" value=${v.headers} onChange=${(headers) => change({ headers })} />
+  <${Pairs} label="Properties" value=${v.properties} onChange=${(properties) => change({ properties })} known=${PROPERTIES} />`;
 
 /** With `queue` the message goes to that queue, through the default exchange. */
 export function Publish({ vhost, exchange, queue }) {

@@ -1,7 +1,7 @@
 // The groups of a queue: the largest or one by its key, their exceptions, and purging one.
 import { path, query } from '../js/api.js';
 import { Change, confirm_change, edit, to_delete, to_put } from '../js/change.js';
-import { Check, Text, useForm } from '../js/form.js';
+import { Check, Select, Text, useForm } from '../js/form.js';
 import { count, many } from '../js/format.js';
 import { html } from '../js/lib.js';
 import { useLive } from '../js/live.js';
@@ -74,9 +74,8 @@ export function QueueGroups({ vhost, name, flow, planned }) {
     <div class="toolbar">
       <div class="filter"><input type="search" data-filter aria-label="Look up a key" placeholder="Look up a whole key  ( / )" value=${search.key ?? ''}
         onInput=${(e) => search_for({ key: e.target.value }, true)} spellcheck=${false} autocomplete="off" /></div>
-      <select aria-label="Filter by state" disabled=${key !== ''} onChange=${(e) => search_for({ state: e.target.value }, true)}>
-        ${['', ...Object.keys(STATES)].map((s) => html`<option key=${s} value=${s} selected=${s === state}>${s ? STATES[s][2] ?? s : 'every state'}</option>`)}
-      </select>
+      <${Select} aria-label="Filter by state" disabled=${key !== ''} value=${state} onChange=${(to) => search_for({ state: to }, true)}
+        options=${[['', 'every state'], ...Object.entries(STATES).map(([name, [, , text]]) => [name, text ?? name])]} />
       <span class="quiet">grouped by <span class="mono name">${flow.effective.group_by ?? flow.effective.breaker_by}</span></span>
     </div>
     ${flow.unsorted > 0 && html`<p class="caution">${many(flow.unsorted, 'message has', 'messages have')} yet to be sorted into groups.</p>`}

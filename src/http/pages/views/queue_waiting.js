@@ -8,35 +8,27 @@ import { Panel } from '../js/parts.js';
 import { link } from '../js/route.js';
 import { MessageList } from './message_list.js';
 
-const from_of = (row) => row.from ?? row.from_ms ?? row.at;
-const to_of = (row) => row.to ?? row.to_ms ?? from_of(row) + 1;
-
 /** The API gives rows of one width and leaves empty ones out; bars want all of them. */
 function bars_of(rows) {
   if (!rows?.length) return { times: [], values: [] };
-  const width = Math.max(1000, to_of(rows[0]) - from_of(rows[0]));
-  const first = from_of(rows[0]);
-  const steps = Math.min(400, Math.round((from_of(rows[rows.length - 1]) - first) / width) + 1);
+  const width = Math.max(1000, rows[0].to - rows[0].from);
+  const first = rows[0].from;
+  const steps = Math.min(400, Math.round((rows[rows.length - 1].from - first) / width) + 1);
   const values = new Array(steps).fill(0);
   for (const row of rows) {
-    const at = Math.round((from_of(row) - first) / width);
+    const at = Math.round((row.from - first) / width);
     if (at < steps) values[at] += row.count;
   }
   return { times: values.map((_, i) => first + i * width), values, width };
 }
 
-function DueChart({ data }) {
-  const bars = useMemo(() => bars_of(data.histogram), [JSON.stringify(data.histogram)]);
-  // One or two bars say no more than the due times in the list.
-  return bars.times.length > 2 && html`<${Panel}><${Chart} title="Messages coming due, per ${duration(bars.width)}" bars times=${bars.times}
-    lines=${[{ label: 'coming due', colour: 'waiting', values: bars.values }]} say=${count} /><//>`;
-}
-
 /** The histogram of the due times of waiting and planned messages. Read again every few seconds; a page of one row is enough for it. */
 export function Due({ vhost, name }) {
-  const live = useLive(query(path`queues/${vhost}/${name}/delayed`, { page: 1, page_size: 1 }));
-  if (live.error?.status === 404 || !live.data?.histogram) return null;
-  return html`<${DueChart} data=${live.data} />`;
+  const { data, error } = useLive(query(path`queues/${vhost}/${name}/delayed`, { page: 1, page_size: 1 }));
+  const bars = useMemo(() => bars_of(data?.histogram), [JSON.stringify(data?.histogram)]);
+  // One or two bars say no more than the due times in the list.
+  return error?.status !== 404 && bars.times.length > 2 && html`<${Panel}><${Chart} title="Messages coming due, per ${duration(bars.width)}" bars times=${bars.times}
+    lines=${[{ label: 'coming due', colour: 'waiting', values: bars.values }]} say=${count} /><//>`;
 }
 
 export const QueuePlanned = ({ vhost, name, ...more }) => html`

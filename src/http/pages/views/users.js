@@ -67,7 +67,7 @@ function Permissions({ user }) {
 
 export function Users() {
   const form = (user) => html`<${Edit} user=${user} />`;
-  const rights = (user) => ask(`Permissions of ${user.name}`, () => html`<${Permissions} user=${user.name} />`);
+  const rights = (user) => ask(`Permissions of ${user.name}`, html`<${Permissions} user=${user.name} />`);
   const columns = [
     { key: 'name', label: 'User', sort: 'name', cell: (u) => html`<${Name}>${u.name}<//>` },
     { key: 'tags', label: 'Tags', cell: (u) => html`<span class="badges">${u.tags.map((t) => html`<${Badge} key=${t}>${t}<//>`)}</span>` },
