@@ -2,6 +2,7 @@
 
 tests/crash/move_ledger.py does that under load and kills. Run it with `tools/test conformance/migration/move_whole.py`.
 """
+import contextlib
 import json
 import os
 import time
@@ -9,8 +10,9 @@ from typing import Any
 
 import pytest
 from ctl_rig import REFUSED, USAGE, contains
-from harness import cases, until
+from harness import Broker, Http, cases, until
 from harness.client import Client
+from harness.shims import faulty_disk, set_fault
 from harness.wire import Confirm, Delivery
 from move_site import HOUR_MS, Site, policy, run_case
 
@@ -215,3 +217,17 @@ def j33_jobs_stay_while_their_outbox_is_missing(s: Site) -> None:
        j33_the_old_broker_delivers_again_when_the_links_are_removed, j33_jobs_stay_while_their_outbox_is_missing])
 def test(case, broker) -> None:
     run_case(case, broker)
+
+
+def test_j34_a_queue_is_listed_as_moving_in_only_when_it_remembers_cancels(broker: Broker) -> None:
+    broker.environment.update(faulty_disk(broker, "0"))
+    broker.start().api("queues/%2F/jobs", {"durable": True, "arguments": {"x-job-id-by": "header:id"}}, "PUT")
+    client = publisher(broker)
+    set_fault(broker, "S")
+    with contextlib.closing(Http(broker.http).connect()) as tool:
+        tool.request("PUT", "/api/moves/%2F/jobs", '{"direction": "in"}', {"Authorization": "Basic Z3Vlc3Q6Z3Vlc3Q="})
+        until(lambda: broker.api("moves")[0]["direction"] == "in", "the queue expects its jobs")
+        set_fault(broker, "0")
+        cancel(client, "job")
+        assert tool.getresponse().status == 204
+    assert broker.api("moves")[0]["has_cancels"]

@@ -222,6 +222,7 @@ class QueueFigures {
   std::atomic<bool> may_hold_letters{false};     // It has had one since it was last empty.
   std::atomic<bool> stores_every_message{false};  // by its type or by its settings
   std::atomic<bool> keeps_jobs{false};
+  std::atomic<bool> moves_in{false};  // It remembers cancels for the jobs that a move will bring.
   /// While it moves in, a client has cancelled or replaced a job. While it moves out, it has ids
   /// that are not on their way yet.
   mutable std::atomic<bool> move_has_news{false};

@@ -190,9 +190,12 @@ class ImportManager final : public ImportOperations {
         const QueueFigures& figures = *queue.figures;
         const QueueFlow& flow = queue.entry->flow();
         const bool is_paused = now_ms < flow.pause_ends_ms();
-        if (flow.move.moving == Moving::no && !figures.has_job_ids && !is_paused) return;
-        out.push_back({queue.identity->vhost, queue.identity->name, flow.move.moving,
-                       figures.has_job_ids, is_paused, figures.move_has_news, figures.handed_over});
+        // The queue learns of its move only after the sync, and would forget an earlier cancel.
+        const Moving moving =
+            flow.move.moving == Moving::in && !figures.moves_in ? Moving::no : flow.move.moving;
+        if (moving == Moving::no && !figures.has_job_ids && !is_paused) return;
+        out.push_back({queue.identity->vhost, queue.identity->name, moving, figures.has_job_ids,
+                       is_paused, figures.move_has_news, figures.handed_over});
       };
       reader.each_vhost({}, [&](const Vhost& vhost) {
         reader.each_queue(vhost, {.name = true, .figures = true}, visit);

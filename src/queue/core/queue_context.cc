@@ -58,6 +58,7 @@ void QueueContext::set_settings(QueueSettings settings) {
   figures().retries_rejected.store(jobs && jobs->retry_rejected, std::memory_order_relaxed);
   figures().job_deadline_ms.store(jobs ? jobs->job_deadline_ms : 0, std::memory_order_relaxed);
   figures().has_job_ids.store(has_ids(), std::memory_order_relaxed);
+  figures().moves_in.store(settings_.moving == Moving::in, std::memory_order_relaxed);
   figures().judges_publishes.store(has_ids() || settings_.overflow != Overflow::drop_head,
                                    std::memory_order_relaxed);
   figures().limits_bytes.store(settings_.max_length_bytes.has_value(), std::memory_order_relaxed);
