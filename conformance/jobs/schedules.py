@@ -375,7 +375,7 @@ def test_f36_a_run_has_its_own_id_and_moves_no_turn(site: Site) -> None:
     assert message["properties"]["headers"]["id"] == message["properties"]["message_id"] == owner.body["message_id"]
     assert site.put(user="owner", paused=False) == 204
     assert site.get()["last_at"] is None and site.get()["next_at"] == midnight(1)
-    contains(site.broker.request("GET", "/api/audit?action=run").text, "ran the schedule")
+    contains(site.broker.request("GET", "/api/audit?action=run").text, "started a run of the schedule")
     site.api("PUT", "permissions/%2F/owner", ALL | {"write": ""})
     assert site.broker.request("POST", "/api/schedules/%2F/s/run", {}).status == 403
     site.put(routing_key="nowhere")

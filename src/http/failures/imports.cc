@@ -128,7 +128,7 @@ void add_import_routes(Router& router, Context& context) {
   admin(kPut, "/api/moves/{vhost}/{name}", begin_move,
         "Lets a queue move in from another broker, or out to one")
       .strict_body({{"direction", Field::text, kRequired}})
-      .audit({"queue", "move", "began its move"});
+      .audit({"queue", "move", "started its move"});
   admin(kDelete, "/api/moves/{vhost}/{name}", end_move, "Ends the move of a queue")
       .audit({"queue", "move", "ended its move"});
 }

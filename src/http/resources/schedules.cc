@@ -175,7 +175,7 @@ void add_schedule_routes(Router& router, Context& context) {
       .says({"the schedule {name}", "resume", "Resumed"});
   changes(kPost, at + "/run", in_vhost(run_schedule),
           "Publishes a schedule's message now, for its owner or an administrator", "200 409 503")
-      .audit({"schedule", "run", "ran the schedule"})
+      .audit({"schedule", "run", "started a run of the schedule"})
       .says({"one message of the schedule {name}", "publish", "Published"});
   sees(kGet, "/api/schedule-preview", preview_schedule, "Lists the next runs of a cron line")
       .needs(Access::management)
