@@ -12,7 +12,7 @@ namespace tarry::http {
 struct ShownValue {
   /// It is null if there is no such object, and absent if the answer does not tell.
   std::optional<Json> value;
-  int status = 0;  // of the GET, or 0 if the route has none
+  int status = 0;         // of the GET, or 0 if the route has none
   std::string version{};  // its kVersionHeader
 };
 

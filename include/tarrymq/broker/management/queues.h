@@ -25,8 +25,8 @@ struct QueueInfo {
   uint64_t id = 0;  // of its life: never reused; a companion has its owner's
 
   std::optional<std::string> dead_letter_exchange{};  // the effective one
-  std::string dead_letter_queue{};            // of the override or a rule, if that is in effect
-  std::vector<std::string> argument_hints{};  // Only find() fills them in.
+  std::string dead_letter_queue{};             // of the override or a rule, if that is in effect
+  std::vector<std::string> argument_hints{};   // Only find() fills them in.
   std::shared_ptr<const FlowSettings> flow{};  // It may be null.
   RetrySettings retry{};                       // only meaningful with retry_enabled
   std::vector<std::string_view> effective_arguments{};  // Their names are static.
@@ -42,7 +42,7 @@ struct QueueSummary {
   bool durable, exclusive, auto_delete, internal, retry_enabled;
   const QueueNumbers& numbers;
   uint64_t id;
-  bool has_flow = false;  // The queue has flow settings or a pause.
+  bool has_flow = false;             // The queue has flow settings or a pause.
   std::string_view stream_source{};  // The name in x-stream-source.
   bool has_job_ids = false;
 };
@@ -67,7 +67,7 @@ struct RemovedMessages {
   /// By the trash, if the queue keeps jobs. It includes unacknowledged ones, which `count` lacks.
   std::optional<uint64_t> kept{};
   std::optional<Undo> undo{};  // brings those back
-  uint64_t unacked = 0;  // the deliveries that have ended with a deleted queue
+  uint64_t unacked = 0;        // the deliveries that have ended with a deleted queue
 };
 
 /// What sends messages to a queue or an exchange without being bound to it.
