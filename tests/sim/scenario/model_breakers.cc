@@ -209,7 +209,8 @@ bool Model::tell_breakers(Copy& copy, Outcome outcome) {
   }
   copy.probe = 0;
   if (!outcome.fails || before_sorting_) return free;
-  const bool had_failed = grouped(queue) && std::exchange(gate(queue, group).has_failed, 1);
+  const bool had_failed = grouped(queue) && std::exchange(gate(queue, group).has_failed, 1) &&
+                          !gate(queue, group).has_succeeded;  // flow-spec 19
   if (open) return free;
   if (group != 0) free = fail_group(copy, outcome);
   outcome.at_limit &= !free;

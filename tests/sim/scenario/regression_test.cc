@@ -489,5 +489,13 @@ TEST_F(Regression, F23_AnUntriedGroupAndOneGetNeedNotWaitForAProbe) {
                     step(get, 0, {{count, 3}}, kOperator), step(wait, 0, {{ms, 1000}})});
 }
 
+TEST_F(Regression, F19_AGroupThatHasSucceededCountsForTheQueueAfterAFailedRetry) {
+  expect_agreement({step(declare, 0, {{min, 1000}, {group_by, kByRoutingKey}, {breaker, 1}}),
+                    step(publish, 0, {{count, 2}}), step(get, 0, {}, kPlainClient),
+                    step(settle, 0, {}, kPlainClient), step(wait, 0, {{ms, 9000}}),
+                    step(get, 0, {no_ack}, 1), step(consume), step(settle), step(publish),
+                    step(settle)});
+}
+
 }  // namespace
 }  // namespace tarry::scenario
