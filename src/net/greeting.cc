@@ -1,5 +1,6 @@
 #include "net/greeting.h"
 
+#include <sys/epoll.h>
 #include <sys/socket.h>
 
 #include <array>
@@ -9,12 +10,9 @@
 #include "tarrymq/io/proxy_header.h"
 #include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/log.h"
-#include "tarrymq/runtime/shard_handler.h"
 
 namespace tarry {
 namespace {
-
-using GreetedSocket = boost::asio::ip::tcp::socket;
 
 constexpr int64_t kRefusedMs = 2'000;  // for the peer to read why, and to close
 constexpr size_t kPeekBytes = 512;
@@ -29,11 +27,11 @@ bool not_yet(ssize_t n) {
 
 }  // namespace
 
-Greeting::Greeting(LinkShard& links, GreetedSocket socket, const ListenerKind& kind,
+Greeting::Greeting(LinkShard& links, Descriptor socket, const ListenerKind& kind,
                    Connection::Peer peer)
     : links_(links),
       kind_(kind),
-      socket_(std::move(socket)),
+      socket_(std::move(socket), [this](uint32_t) { go_on(); }),
       peer_(std::move(peer)),
       deadline_([this] {
         if (state_ == State::ending) return finish();
@@ -47,20 +45,20 @@ void Greeting::start(bool passed) {
   links_.shard().timers().schedule(deadline_, due_);
   if (kind_.proxy_sources == nullptr || kind_.proxy_sources->empty()) return begin_tls();
   boost::system::error_code ec;
-  const auto from = socket_.remote_endpoint(ec);
-  const bool trusted = !passed && !ec && kind_.proxy_sources->contains(from.address());
+  const auto from = boost::asio::ip::make_address(peer_.host, ec);
+  const bool trusted = !passed && !ec && kind_.proxy_sources->contains(from);
   state_ = trusted ? State::proxy_header : State::looking_for_proxy;
-  wait(GreetedSocket::wait_read);
+  wait(EPOLLIN);
 }
 
-void Greeting::wait(GreetedSocket::wait_type what) {
-  socket_.async_wait(
-      what, shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
-        if (!ec) self->go_on();
-      }));
+void Greeting::wait(uint32_t events) {
+  if (socket_.watch(links_.shard(), events)) return;
+  log_for("net")->warn("closed a new connection, because the kernel cannot watch its socket");
+  finish();
 }
 
 void Greeting::go_on() {
+  const auto self = shared_from_this();
   switch (state_) {
     case State::proxy_header:
       return read_proxy_header();
@@ -78,9 +76,8 @@ void Greeting::go_on() {
 void Greeting::read_proxy_header() {
   // Looked at first and then taken, so that not a byte of what follows is.
   std::array<char, kPeekBytes> ahead;
-  const ssize_t n =
-      ::recv(socket_.native_handle(), ahead.data(), ahead.size(), MSG_DONTWAIT | MSG_PEEK);
-  if (not_yet(n)) return wait(GreetedSocket::wait_read);
+  const ssize_t n = ::recv(socket_.get(), ahead.data(), ahead.size(), MSG_DONTWAIT | MSG_PEEK);
+  if (not_yet(n)) return wait(EPOLLIN);
   if (n <= 0) return finish();
   const size_t before = header_.size();
   header_.append(ahead.data(), static_cast<size_t>(n));
@@ -89,10 +86,9 @@ void Greeting::read_proxy_header() {
     return refuse("bad PROXY header: " + header.fault);
   const bool whole = header.status == ProxyHeader::Status::complete;
   const size_t taken = whole ? header.size - before : static_cast<size_t>(n);
-  if (::recv(socket_.native_handle(), ahead.data(), taken, MSG_DONTWAIT) !=
-      static_cast<ssize_t>(taken))
+  if (::recv(socket_.get(), ahead.data(), taken, MSG_DONTWAIT) != static_cast<ssize_t>(taken))
     return finish();
-  if (!whole) return wait(GreetedSocket::wait_read);
+  if (!whole) return wait(EPOLLIN);
   if (header.connection) {
     const auto source = unmapped(header.connection->source.address);
     peer_.host = source.to_string();
@@ -107,9 +103,8 @@ void Greeting::read_proxy_header() {
 
 void Greeting::look_for_proxy_header() {
   std::array<std::byte, 12> ahead;
-  const ssize_t n =
-      ::recv(socket_.native_handle(), ahead.data(), ahead.size(), MSG_DONTWAIT | MSG_PEEK);
-  if (not_yet(n)) return wait(GreetedSocket::wait_read);
+  const ssize_t n = ::recv(socket_.get(), ahead.data(), ahead.size(), MSG_DONTWAIT | MSG_PEEK);
+  if (not_yet(n)) return wait(EPOLLIN);
   if (n <= 0) return finish();
   if (begins_like_proxy_header({ahead.data(), static_cast<size_t>(n)})) {
     return refuse(
@@ -121,14 +116,15 @@ void Greeting::look_for_proxy_header() {
 void Greeting::begin_tls() {
   if (kind_.tls == nullptr) return hand_over();
   state_ = State::tls;
-  tls_ = TlsStream::begin(kind_.tls->new_session(), socket_.native_handle());
+  tls_ = TlsStream::begin(kind_.tls->new_session(), socket_.get());
   if (!tls_) return refuse("TLS handshake failed: not enough memory for a TLS session");
-  wait(GreetedSocket::wait_read);
+  wait(EPOLLIN);
 }
 
 /// Handshakes that have begun go first. Otherwise nobody of a crowd would get in before the last
 /// one was answered, and all would hold the memory of a handshake at once.
 void Greeting::join_line() {
+  socket_.unwatch();
   deadline_.cancel();
   joined_ = links_.shard().steady_now();
   links_.handshakes().join(*this, steps_ > 0 && steps_ < kUsualSteps);
@@ -136,7 +132,7 @@ void Greeting::join_line() {
 
 TlsStream::Step Greeting::shake_hands() {
   // Clients that give up and try again would fill the line with work for nobody.
-  if (steps_ == 0 && socket_closed_by_peer(socket_.native_handle())) return TlsStream::Step::failed;
+  if (steps_ == 0 && socket_closed_by_peer(socket_.get())) return TlsStream::Step::failed;
   return tls_->shake_hands();
 }
 
@@ -149,9 +145,9 @@ void Greeting::after_step(TlsStream::Step step) {
     case TlsStream::Step::done:
       break;
     case TlsStream::Step::want_read:
-      return wait(GreetedSocket::wait_read);
+      return wait(EPOLLIN);
     case TlsStream::Step::want_write:
-      return wait(GreetedSocket::wait_write);
+      return wait(EPOLLOUT);
     case TlsStream::Step::failed:
       const int error = tls_->failure().error;
       return refuse("TLS handshake failed: " + (error == 0 ? "the client closed the connection"
@@ -167,26 +163,23 @@ void Greeting::hand_over() {
   state_ = State::over;
   handed_over_ = true;
   deadline_.cancel();
-  links_.begin(std::move(socket_), std::move(peer_), std::move(tls_));
+  links_.begin(socket_.release(), std::move(peer_), std::move(tls_));
   links_.remove(*this);
 }
 
 void Greeting::refuse(const std::string& why) {
   log_for("net")->warn("{}:{} refused: {}", peer_.host, peer_.port, why);
   state_ = State::ending;
-  boost::system::error_code ignored;  // the peer may be gone already
-  socket_.cancel(ignored);
-  socket_.shutdown(GreetedSocket::shutdown_send, ignored);
+  (void)::shutdown(socket_.get(), SHUT_WR);  // The peer may be gone already.
   links_.shard().timers().schedule(deadline_, links_.shard().steady_now().plus_ms(kRefusedMs));
   drain();
 }
 
 /// What still comes is thrown away, so that no reset overtakes TLS' own word of why.
 void Greeting::drain() {
-  const ssize_t n =
-      ::recv(socket_.native_handle(), links_.buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
+  const ssize_t n = ::recv(socket_.get(), links_.buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
   if (n == 0 || (n < 0 && !not_yet(n))) return finish();
-  wait(GreetedSocket::wait_read);
+  wait(EPOLLIN);
 }
 
 void Greeting::finish() {
@@ -194,8 +187,7 @@ void Greeting::finish() {
   auto self = shared_from_this();
   state_ = State::over;
   deadline_.cancel();
-  boost::system::error_code ignored;  // nothing to be done about a failed close
-  socket_.close(ignored);
+  socket_.close();
   links_.remove(*this);
 }
 

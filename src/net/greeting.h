@@ -1,22 +1,20 @@
 #pragma once
 
-#include <boost/asio/ip/tcp.hpp>
 #include <memory>
 #include <string>
 
 #include "net/link_shard.h"
 #include "tarrymq/io/tls_stream.h"
+#include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/session/connection.h"
 
 namespace tarry {
 
 /// What comes before AMQP on a new socket: the header of a proxy, the handshake of TLS. Makes the
-/// link when all is well, else says why in the log and closes. Own shard; held by the LinkShard,
-/// and by a wait in flight.
+/// link when all is well, else says why in the log and closes. Own shard; held by the LinkShard.
 class Greeting final : public std::enable_shared_from_this<Greeting> {
  public:
-  Greeting(LinkShard& links, boost::asio::ip::tcp::socket socket, const ListenerKind& kind,
-           Connection::Peer peer);
+  Greeting(LinkShard& links, Descriptor socket, const ListenerKind& kind, Connection::Peer peer);
   ~Greeting();
   /// If another node `passed` the client on, that node has already read any PROXY header.
   void start(bool passed);
@@ -31,7 +29,7 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
  private:
   enum class State : uint8_t { proxy_header, looking_for_proxy, tls, ending, over };
 
-  void wait(boost::asio::ip::tcp::socket::wait_type what);
+  void wait(uint32_t events);
   void go_on();
   void read_proxy_header();
   /// Nothing of what the proxy's neighbours say is believed.
@@ -44,7 +42,7 @@ class Greeting final : public std::enable_shared_from_this<Greeting> {
 
   LinkShard& links_;
   const ListenerKind& kind_;
-  boost::asio::ip::tcp::socket socket_;
+  ShardSocket socket_;
   Connection::Peer peer_;
   std::string header_;  // of the proxy, as far as it has come
   std::unique_ptr<TlsStream> tls_;

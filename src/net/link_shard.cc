@@ -1,32 +1,37 @@
 #include "net/link_shard.h"
 
-#include <fcntl.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
-#include <boost/asio/io_context.hpp>
+#include <boost/asio/ip/tcp.hpp>
 
 #include "net/greeting.h"
 #include "net/tcp_link.h"
-#include "tarrymq/runtime/log.h"
 
 namespace tarry {
+namespace {
 
-Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket) {
+/// Who is at the other end of a socket, as the kernel sees it.
+Connection::Peer peer_of(int socket) {
   Connection::Peer peer;
-  boost::system::error_code ec;
-  if (auto remote = socket.remote_endpoint(ec); !ec) {
-    const auto address = unmapped(remote.address());
+  boost::asio::ip::tcp::endpoint end;
+  const auto read_end = [&](auto ask) {
+    auto size = static_cast<socklen_t>(end.capacity());
+    return ask(socket, end.data(), &size) == 0;
+  };
+  if (read_end(::getpeername)) {
+    const auto address = unmapped(end.address());
     peer.host = address.to_string();
-    peer.port = remote.port();
+    peer.port = end.port();
     peer.loopback = address.is_loopback();
   }
-  if (auto local = socket.local_endpoint(ec); !ec) {
-    peer.local_host = unmapped(local.address()).to_string();
-    peer.local_port = local.port();
+  if (read_end(::getsockname)) {
+    peer.local_host = unmapped(end.address()).to_string();
+    peer.local_port = end.port();
   }
   return peer;
 }
+
+}  // namespace
 
 LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& list,
                      const SessionSettings& settings, LinkShards& shared, bool has_tls)
@@ -35,32 +40,14 @@ LinkShard::LinkShard(ConnectionHome& home, AccessPort& access, ConnectionList& l
       list_(list),
       settings_(settings),
       shared_(shared),
-      poller_(home.shard()),
       buffer_(kReceiveBytes + kCopiedBytes),
       handshakes_(has_tls ? std::make_unique<HandshakeLine>(home.shard()) : nullptr) {}
 
 LinkShard::~LinkShard() { abort_all(); }
 
-void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection::Peer> passed) {
-  using boost::asio::ip::tcp;
-  sockaddr_storage address{};
-  socklen_t length = sizeof address;
-  // Gone already: nothing was promised to it.
-  if (::getsockname(fd, reinterpret_cast<sockaddr*>(&address), &length) != 0) {
-    ::close(fd);
-    shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
-    return;
-  }
-  tcp::socket socket(home_.shard().io());
-  boost::system::error_code ec;
-  socket.assign(address.ss_family == AF_INET6 ? tcp::v6() : tcp::v4(), fd, ec);
-  if (ec) {
-    log_for("net")->warn("closed a new connection: {}", ec.message());
-    ::close(fd);
-    shared_.open_links.fetch_sub(1, std::memory_order_relaxed);
-    return;
-  }
-  Connection::Peer peer = passed ? *passed : peer_of(socket);
+void LinkShard::adopt(Descriptor socket, const ListenerKind& kind,
+                      std::optional<Connection::Peer> passed) {
+  Connection::Peer peer = passed ? *passed : peer_of(socket.get());
   if (kind.tls == nullptr && (kind.proxy_sources == nullptr || kind.proxy_sources->empty()))
     return begin(std::move(socket), std::move(peer), nullptr);
   auto greeting = std::make_shared<Greeting>(*this, std::move(socket), kind, std::move(peer));
@@ -68,9 +55,8 @@ void LinkShard::adopt(int fd, const ListenerKind& kind, std::optional<Connection
   greeting->start(passed.has_value());
 }
 
-void LinkShard::begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
-                      std::unique_ptr<TlsStream> tls) {
-  auto link = std::make_shared<TcpLink>(*this, Descriptor(socket.release()), std::move(tls));
+void LinkShard::begin(Descriptor socket, Connection::Peer peer, std::unique_ptr<TlsStream> tls) {
+  auto link = std::make_shared<TcpLink>(*this, std::move(socket), std::move(tls));
   links_.emplace(link.get(), link);
   link->start(std::move(peer));
 }

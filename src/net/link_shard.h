@@ -1,19 +1,18 @@
 #pragma once
 
 #include <atomic>
-#include <boost/asio/ip/tcp.hpp>
 #include <memory>
 #include <optional>
 #include <unordered_map>
 #include <vector>
 
 #include "net/handshake_line.h"
-#include "net/link_poller.h"
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/tls.h"
 #include "tarrymq/io/tls_stream.h"
 #include "tarrymq/net/listener.h"
 #include "tarrymq/queue/connection_home.h"
+#include "tarrymq/runtime/descriptor.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/connection_list.h"
@@ -28,9 +27,6 @@ struct ListenerKind {
   const TlsContext* tls = nullptr;          // null: none
   const Networks* proxy_sources = nullptr;  // who sends PROXY headers; null or empty: nobody
 };
-
-/// Who is at the other end of a socket, as the kernel sees it.
-Connection::Peer peer_of(const boost::asio::ip::tcp::socket& socket);
 
 class LinkShard;
 
@@ -68,10 +64,9 @@ class LinkShard {
 
   /// Takes a connected socket over, which counts among `open_links` already. On the shard.
   /// `passed` describes a client that connected to another node.
-  void adopt(int fd, const ListenerKind& kind, std::optional<Connection::Peer> passed);
+  void adopt(Descriptor socket, const ListenerKind& kind, std::optional<Connection::Peer> passed);
   /// AMQP begins.
-  void begin(boost::asio::ip::tcp::socket socket, Connection::Peer peer,
-             std::unique_ptr<TlsStream> tls);
+  void begin(Descriptor socket, Connection::Peer peer, std::unique_ptr<TlsStream> tls);
   void catch_up(const std::shared_ptr<CatchUp>& progress);
   void abort_all();
   /// Clients that are still in their greeting hold nothing, and are left to its timeout.
@@ -84,7 +79,6 @@ class LinkShard {
   const SessionSettings& settings() const { return settings_; }
   std::byte* buffer() { return buffer_.data(); }
 
-  LinkPoller& poller() { return poller_; }
   /// Only for a listener with TLS.
   HandshakeLine& handshakes() { return *handshakes_; }
   LinkShards& shared() { return shared_; }
@@ -101,7 +95,6 @@ class LinkShard {
   ConnectionList& list_;
   const SessionSettings& settings_;
   LinkShards& shared_;
-  LinkPoller poller_;
   std::vector<std::byte> buffer_;
   std::unordered_map<TcpLink*, std::shared_ptr<TcpLink>> links_;
   std::unordered_map<Greeting*, std::shared_ptr<Greeting>> greetings_;

@@ -1,13 +1,11 @@
 #include "tarrymq/net/listener.h"
 
 #include <poll.h>
+#include <sys/epoll.h>
 #include <sys/socket.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <atomic>
-#include <boost/asio/io_context.hpp>
-#include <boost/asio/ip/tcp.hpp>
 #include <deque>
 #include <functional>
 #include <memory>
@@ -20,17 +18,15 @@
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
-#include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
 #include "tarrymq/session/shard_loads.h"
 
 namespace tarry {
 namespace {
 
-using boost::asio::ip::tcp;
-
-/// One listening socket. Each accepted socket goes to `on_socket`, which owns the descriptor from
-/// then on. When the process is out of descriptors it waits and tries again, longer each time.
+/// One listening socket. Each accepted socket goes to `on_socket`. When the process is out of
+/// descriptors it waits and tries again, longer each time.
 /// Belongs to one shard, but may be made elsewhere before start() is posted.
 class Acceptor : public std::enable_shared_from_this<Acceptor> {
  public:
@@ -39,8 +35,8 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
   struct Places {
     std::function<bool()> full, make_room;
   };
-  Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
-           std::function<void(int)> on_socket);
+  Acceptor(Shard& shard, Descriptor socket, Places places,
+           std::function<void(Descriptor)> on_socket);
   void start() { wait(); }
   void stop();
 
@@ -48,12 +44,13 @@ class Acceptor : public std::enable_shared_from_this<Acceptor> {
   void wait();
   void accept_some();
   bool client_waits();
+  void pause(int64_t ms);
   void back_off(int error);
 
   Shard& shard_;
-  boost::asio::ip::tcp::acceptor acceptor_;
+  ShardSocket socket_;
   Places places_;
-  std::function<void(int)> on_socket_;
+  std::function<void(Descriptor)> on_socket_;
   Timer retry_;
   int64_t back_off_ms_ = 0;
   bool stopped_ = false;
@@ -64,10 +61,10 @@ constexpr int64_t kAcceptSteps = Slice::kSteps / kAcceptsPerTurn;  // with the w
 constexpr int64_t kFirstBackOffMs = 50;
 constexpr int64_t kLongestBackOffMs = 1'000;
 
-Acceptor::Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places places,
-                   std::function<void(int)> on_socket)
+Acceptor::Acceptor(Shard& shard, Descriptor socket, Places places,
+                   std::function<void(Descriptor)> on_socket)
     : shard_(shard),
-      acceptor_(std::move(acceptor)),
+      socket_(std::move(socket), [this](uint32_t) { accept_some(); }),
       places_(std::move(places)),
       on_socket_(std::move(on_socket)),
       retry_([this] { wait(); }) {}
@@ -75,31 +72,24 @@ Acceptor::Acceptor(Shard& shard, boost::asio::ip::tcp::acceptor acceptor, Places
 void Acceptor::stop() {
   stopped_ = true;
   retry_.cancel();
-  boost::system::error_code ignored;  // closing what may be closed already
-  acceptor_.close(ignored);
+  socket_.close();
 }
 
 void Acceptor::wait() {
-  if (stopped_) return;
-  acceptor_.async_wait(
-      boost::asio::ip::tcp::acceptor::wait_read,
-      shard_handler([self = shared_from_this()](const boost::system::error_code& ec) {
-        if (!ec && !self->stopped_) self->accept_some();
-      }));
+  if (!stopped_ && !socket_.watch(shard_, EPOLLIN)) back_off(errno);
 }
 
 void Acceptor::accept_some() {
   for (int n = 0; n < kAcceptsPerTurn; ++n) {
-    if (places_.full()) {
-      if (!client_waits()) return wait();
-      if (places_.make_room())
-        return shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(1));
-    }
-    int fd = ::accept4(acceptor_.native_handle(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (fd >= 0) {
+    const bool full = places_.full();
+    // An accept that finds nobody costs more than the question, because it makes a socket first.
+    if ((n > 0 || full) && !client_waits()) return wait();
+    if (full && places_.make_room()) return pause(1);
+    Descriptor client(::accept4(socket_.get(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC));
+    if (client) {
       back_off_ms_ = 0;
       shard_.spend(kAcceptSteps);
-      on_socket_(fd);
+      on_socket_(std::move(client));
       continue;
     }
     switch (errno) {
@@ -115,14 +105,20 @@ void Acceptor::accept_some() {
     }
   }
   // The line waits for the other shards, so new sockets do not pile up in their mail.
+  socket_.unwatch();
   shard_.post_slice([weak = weak_from_this()] {
     if (const auto self = weak.lock(); self && !self->stopped_) self->accept_some();
   });
 }
 
 bool Acceptor::client_waits() {
-  pollfd watched{acceptor_.native_handle(), POLLIN, 0};
+  pollfd watched{socket_.get(), POLLIN, 0};
   return ::poll(&watched, 1, 0) > 0;
+}
+
+void Acceptor::pause(int64_t ms) {
+  socket_.unwatch();
+  shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(ms));
 }
 
 void Acceptor::back_off(int error) {
@@ -132,7 +128,7 @@ void Acceptor::back_off(int error) {
         boost::system::error_code(error, boost::system::system_category()).message());
   }
   back_off_ms_ = std::clamp(back_off_ms_ * 2, kFirstBackOffMs, kLongestBackOffMs);
-  shard_.timers().schedule(retry_, shard_.steady_now().plus_ms(back_off_ms_));
+  pause(back_off_ms_);
 }
 
 Connection::Peer peer_of_passed(const PassedClient& client) {
@@ -176,10 +172,8 @@ struct AmqpListener::Impl {
 
   Shard& first() { return links.all.front()->shard(); }
 
-  /// AMQP has no word for it before its header: the socket is closed.
-  void refuse(int fd) {
+  void note_refusal() {
     constexpr int64_t kSayAgainMs = 10'000;
-    ::close(fd);
     count_limit_hit(Limit::connections);
     const SteadyTime now = first().steady_now();
     if (said_full.ns != 0 && now < said_full.plus_ms(kSayAgainMs)) return;
@@ -232,20 +226,22 @@ struct AmqpListener::Impl {
       if (full() && links.all.front()->list().close_a_stopped_publisher())
         return first().timers().schedule(room_made, first().steady_now().plus_ms(1));
       Passed& next = passed.front();
-      hand_out(next.socket.release(), next.kind, std::move(next.peer));
+      hand_out(std::move(next.socket), next.kind, std::move(next.peer));
     }
   }
 
-  void hand_out(int fd, const ListenerKind* kind, std::optional<Connection::Peer> peer = {}) {
-    if (full()) return refuse(fd);
+  void hand_out(Descriptor socket, const ListenerKind* kind,
+                std::optional<Connection::Peer> peer = {}) {
+    if (full()) return note_refusal();  // Before its header, AMQP has no word for that.
     // Here and not where it arrives, or a burst would be let in while its first sockets are on
     // their way.
     const size_t count = links.open_links.fetch_add(1, std::memory_order_relaxed) + 1;
-    limit_socket_buffers(fd, connection_memory.limit, count);
+    limit_socket_buffers(socket.get(), connection_memory.limit, count);
     LinkShard* to = links.all[next_shard++ % links.all.size()].get();
-    if (&to->shard() == Shard::current()) return to->adopt(fd, *kind, std::move(peer));
-    to->shard().post([to, kind, socket = Descriptor(fd), peer = std::move(peer)]() mutable {
-      to->adopt(socket.release(), *kind, std::move(peer));
+    if (&to->shard() == Shard::current())
+      return to->adopt(std::move(socket), *kind, std::move(peer));
+    to->shard().post([to, kind, socket = std::move(socket), peer = std::move(peer)]() mutable {
+      to->adopt(std::move(socket), *kind, std::move(peer));
     });
   }
 };
@@ -276,17 +272,11 @@ Result<std::unique_ptr<AmqpListener>, std::string> AmqpListener::open(
     impl->kinds.push_back(
         std::make_unique<ListenerKind>(ListenerKind{address.tls, address.proxy_sources}));
     for (Descriptor& socket : port->sockets) {
-      tcp::acceptor acceptor(first.io());
-      boost::system::error_code ec;
-      // The protocol does not matter, because the Acceptor only waits with it.
-      (void)acceptor.assign(tcp::v6(), socket.get(), ec);
-      if (ec) return "cannot listen for AMQP: " + ec.message();
-      socket.release();
-      impl->acceptors.push_back(
-          std::make_shared<Acceptor>(first, std::move(acceptor), places,
-                                     [raw = impl.get(), kind = impl->kinds.back().get()](int fd) {
-                                       raw->hand_out(fd, kind);
-                                     }));
+      impl->acceptors.push_back(std::make_shared<Acceptor>(
+          first, std::move(socket), places,
+          [raw = impl.get(), kind = impl->kinds.back().get()](Descriptor client) {
+            raw->hand_out(std::move(client), kind);
+          }));
     }
   }
   return std::unique_ptr<AmqpListener>(new AmqpListener(std::move(impl)));

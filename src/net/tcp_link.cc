@@ -22,7 +22,7 @@ bool would_block(int error) { return error == EAGAIN || error == EWOULDBLOCK || 
 
 TcpLink::TcpLink(LinkShard& links, Descriptor socket, std::unique_ptr<TlsStream> tls)
     : links_(&links),
-      socket_(std::move(socket)),
+      socket_(std::move(socket), [this](uint32_t events) { on_ready(events); }),
       tls_(std::move(tls)),
       close_timer_([this] { finish(); }) {}
 
@@ -41,9 +41,7 @@ void TcpLink::start(Connection::Peer peer) {
 
 void TcpLink::watch(uint32_t events) {
   if (state_ == State::closed) events = 0;
-  if (links_->poller().change(*this, socket_.get(), watched_, events)) {
-    watched_ = events;
-  } else if (!failed_) {
+  if (!socket_.watch(links_->shard(), events) && !failed_) {
     log_for("net")->warn("closed a connection, because the kernel cannot watch its socket");
     abort();
   }
@@ -51,8 +49,8 @@ void TcpLink::watch(uint32_t events) {
 
 void TcpLink::on_ready(uint32_t events) {
   const auto self = shared_from_this();
-  if ((events & ~EPOLLIN) != 0 && (watched_ & EPOLLOUT) != 0) {
-    watch(watched_ & ~EPOLLOUT);
+  if ((events & ~EPOLLIN) != 0 && (socket_.watched() & EPOLLOUT) != 0) {
+    watch(socket_.watched() & ~EPOLLOUT);
     request_flush();
   }
   if (events != EPOLLOUT) on_readable();
@@ -60,7 +58,7 @@ void TcpLink::on_ready(uint32_t events) {
 
 void TcpLink::on_readable() {
   if (state_ == State::draining) return drain();
-  if (state_ != State::open || !reading_) return watch(watched_ & ~EPOLLIN);
+  if (state_ != State::open || !reading_) return watch(socket_.watched() & ~EPOLLIN);
   const uint64_t turn = links_->shard().turn_number();
   if (std::exchange(read_in_turn_, turn) == turn) return;
   more_there_ = receive();
@@ -73,7 +71,7 @@ void TcpLink::on_readable() {
 void TcpLink::read_on() {
   read_wanted_ = false;
   if (state_ != State::open || !reading_) return;
-  watch(watched_ | EPOLLIN);
+  watch(socket_.watched() | EPOLLIN);
   // The kernel does not know of the bytes that TLS has read ahead.
   if (!more_there_ || std::exchange(read_posted_, true)) return;
   links_->shard().post([self = shared_from_this()] {
@@ -231,7 +229,7 @@ int64_t TcpLink::unanswered_ms() { return socket_unanswered_ms(socket_.get()); }
 
 bool TcpLink::leave_shard() {
   if (state_ != State::open || failed_ || read_posted_ || hung_up_) return false;
-  watch(0);
+  socket_.unwatch();
   leave_turn();
   travelling_ = links_->see_off(*this);
   return true;
@@ -264,14 +262,14 @@ ssize_t TcpLink::write(ByteSpan bytes) {
 
 void TcpLink::send() {
   ByteSpan bytes = outbound_.unsent();
-  if (!bytes.empty() && (watched_ & EPOLLOUT) == 0) {
+  if (!bytes.empty() && (socket_.watched() & EPOLLOUT) == 0) {
     ssize_t n = write(bytes);
     if (n < 0 && !would_block(errno)) return state_ == State::open ? hang_up() : finish();
     if (n > 0) {
       outbound_.consume(static_cast<size_t>(n));
       connection_->on_sent();
     }
-    if (n < 0 || static_cast<size_t>(n) < bytes.size()) return watch(watched_ | EPOLLOUT);
+    if (n < 0 || static_cast<size_t>(n) < bytes.size()) return watch(socket_.watched() | EPOLLOUT);
   }
   if (state_ == State::flushing && outbound_.unsent_bytes() == 0) begin_drain();
 }
@@ -291,7 +289,7 @@ void TcpLink::begin_drain() {
 void TcpLink::drain() {
   ssize_t n = ::recv(socket_.get(), links_->buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
   if (n == 0 || (n < 0 && !would_block(errno))) return finish();
-  watch(watched_ | EPOLLIN);
+  watch(socket_.watched() | EPOLLIN);
 }
 
 void TcpLink::end_connection() {
@@ -328,8 +326,7 @@ void TcpLink::finish_now() {
   auto self = shared_from_this();
   state_ = State::closed;
   close_timer_.cancel();
-  watch(0);
-  socket_ = {};
+  socket_.close();
   // The place is free before the connection leaves the list, or a waiting client might see neither.
   links_->remove(*this);
   end_connection();

@@ -6,6 +6,7 @@
 #include "net/link_shard.h"
 #include "tarrymq/runtime/descriptor.h"
 #include "tarrymq/runtime/shard.h"
+#include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/session/connection.h"
 #include "tarrymq/session/outbound_port.h"
 
@@ -40,8 +41,6 @@ class TcpLink final : public OutboundPort,
   bool leave_shard() override;
   void join_shard(Shard& shard) override;
   void on_turn_end() override;
-  /// Takes the socket's epoll events from the LinkPoller.
-  void on_ready(uint32_t events);
   /// Counts in `progress` until the connection has handled what has arrived by now.
   void catch_up(const std::shared_ptr<CatchUp>& progress);
   /// Ends it at once: the connection is told, and the link leaves its shard.
@@ -60,6 +59,7 @@ class TcpLink final : public OutboundPort,
   };
 
   void watch(uint32_t events);
+  void on_ready(uint32_t events);
   void on_readable();
   void read_on();
   bool receive();
@@ -75,7 +75,7 @@ class TcpLink final : public OutboundPort,
 
   LinkShard* links_;
   std::shared_ptr<TcpLink> travelling_;  // holds it between two shards
-  Descriptor socket_;
+  ShardSocket socket_;  // EPOLLIN may stay on while nothing is read, until it is reported
   const std::unique_ptr<TlsStream> tls_;  // asked for once a read or write, never once a message
   OutboundBuffer outbound_;
   std::unique_ptr<Connection> connection_;
@@ -86,7 +86,6 @@ class TcpLink final : public OutboundPort,
   Timer close_timer_;
   std::shared_ptr<CatchUp> catch_up_;
   size_t catch_up_bytes_ = 0;  // that are still to be read for it, at most
-  uint32_t watched_ = 0;  // EPOLLIN may stay on while nothing is read, until it is reported
   uint64_t read_in_turn_ = 0;
   State state_ = State::open;
   bool reading_ = true;

@@ -1,26 +1,19 @@
 #include "tarrymq/runtime/shard.h"
 
 #include <pthread.h>
-#include <sys/timerfd.h>
 
 #include <algorithm>
 #include <atomic>
-#include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/io_context.hpp>
-#include <boost/asio/posix/stream_descriptor.hpp>
-#include <boost/asio/post.hpp>
-#include <boost/system/system_error.hpp>
-#include <cerrno>
 #include <cstdint>
 #include <deque>
 #include <mutex>
-#include <optional>
 #include <utility>
 
+#include "runtime/poller.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/invariant.h"
-#include "tarrymq/runtime/shard_handler.h"
 #include "tarrymq/runtime/slices.h"
 
 namespace tarry {
@@ -51,100 +44,36 @@ struct Ownership {
   bool vacant = false;  // guarded by mutex; true only during the wait in Shard::run()
 };
 
-/// The wait that the calling thread is in, if any.
-struct Wait {
-  Shard* shard = nullptr;
-  Ownership* ownership = nullptr;
+/// Attaches a shard's Poller to its io_context, where sockets find it.
+struct PollerService final : boost::asio::execution_context::service {
+  static inline boost::asio::execution_context::id id;
+  explicit PollerService(boost::asio::execution_context& owner) : service(owner) {}
+  void shutdown() override {}
+  Poller* poller = nullptr;
 };
-thread_local Wait current_wait;
-
-/// Ends an io_context's wait at a given time. Asio's own timers stand still while the machine is
-/// suspended. This one counts that time, and fires on resume if it is overdue.
-class WakeTimer {
- public:
-  /// Throws boost::system::system_error if no descriptor is left, as Asio's timers do.
-  WakeTimer(boost::asio::io_context& io, const Clock& clock);
-
-  /// Replaces the time to wake at. Setting the same time again makes no system call.
-  void set(std::optional<SteadyTime> due);
-  void cancel() {
-    if (descriptor_) descriptor_->cancel();
-  }
-
- private:
-  boost::asio::posix::stream_descriptor& descriptor();  // opens it if necessary
-  void arm(int64_t in_ns);                              // 0 disarms
-
-  boost::asio::io_context& io_;
-  const Clock& clock_;
-  std::optional<boost::asio::posix::stream_descriptor> descriptor_;
-  std::optional<SteadyTime> due_;
-  uint64_t expirations_ = 0;
-  bool reading_ = false;
-};
-
-constexpr int64_t kWakeSecondNs = 1'000'000'000;
-
-WakeTimer::WakeTimer(boost::asio::io_context& io, const Clock& clock) : io_(io), clock_(clock) {
-  // A context without descriptors polls without a system call, and simulations never wait.
-  if (!clock.is_manual()) descriptor();
-}
-
-boost::asio::posix::stream_descriptor& WakeTimer::descriptor() {
-  if (descriptor_) return *descriptor_;
-  boost::asio::posix::stream_descriptor opened(io_);
-  const int fd = ::timerfd_create(CLOCK_BOOTTIME, TFD_NONBLOCK | TFD_CLOEXEC);
-  if (fd < 0)
-    throw boost::system::system_error(errno, boost::system::system_category(), "timerfd_create");
-  opened.assign(fd);
-  return descriptor_.emplace(std::move(opened));
-}
-
-void WakeTimer::set(std::optional<SteadyTime> due) {
-  if (due == due_) return;
-  due_ = due;
-  if (!due) return arm(0);
-  // The timeout is relative because a Clock may have any origin. It is set again if the machine
-  // was suspended between reading the clock and setting it.
-  SteadyTime now;
-  do {
-    now = clock_.steady_now();
-    arm(std::max<int64_t>(due->ns - now.ns, 1));
-  } while (clock_.steady_now().ns - now.ns > kWakeSecondNs);
-  if (reading_) return;
-  reading_ = true;
-  descriptor().async_read_some(
-      boost::asio::buffer(&expirations_, sizeof expirations_),
-      shard_handler([this](const boost::system::error_code& error, size_t) {
-        if (error == boost::asio::error::operation_aborted) return;
-        reading_ = false;
-        due_.reset();
-      }));
-}
-
-void WakeTimer::arm(int64_t in_ns) {
-  itimerspec timeout{};
-  timeout.it_value = {in_ns / kWakeSecondNs, in_ns % kWakeSecondNs};
-  // This call fails only for a bad descriptor or a malformed time.
-  (void)::timerfd_settime(descriptor().native_handle(), 0, &timeout, nullptr);
-}
 
 }  // namespace
 
-/// The mailbox, and the ways to get a waiting shard's work done. Mail ends the wait with a handler
-/// that does nothing, which costs the sender one system call. Timers end it through `timer`.
+Poller& poller_of(Shard& shard) {
+  boost::asio::execution_context& context = shard.io();
+  return *boost::asio::use_service<PollerService>(context).poller;
+}
+
+/// The mailbox, and the ways to get a waiting shard's work done.
 struct Shard::Wakeup {
-  explicit Wakeup(Shard& owner) : shard(owner), timer(*owner.io_, owner.clock_) {}
+  explicit Wakeup(Shard& owner) : shard(owner), poller(owner.clock_) {
+    boost::asio::execution_context& context = *owner.io_;
+    boost::asio::use_service<PollerService>(context).poller = &poller;
+  }
 
   bool has_work() const {
     return !shard.local_mail_.empty() || (!line.empty() && receipts_due == 0) ||
            std::ranges::any_of(shard.hooks_, [](const auto& stage) { return !stage.empty(); });
   }
   void run_local_mail();
-  void wake() {
-    boost::asio::post(*shard.io_, [] {});
-  }
-  void wait();
+  /// Runs the handlers of the sockets that are ready.
+  void serve_sockets(bool may_wait);
+  int wait(int most);
   /// Runs `batch` and the end of a turn on the calling thread. Returns false, and leaves the batch
   /// alone, unless the shard is idle.
   bool lend_turn(std::vector<Task>& batch);
@@ -152,10 +81,7 @@ struct Shard::Wakeup {
   bool borrow_turn(Outbox& box);
 
   Shard& shard;
-  WakeTimer timer;
-  /// Without work of its own a context would call itself finished, and not wait.
-  boost::asio::executor_work_guard<boost::asio::io_context::executor_type> keep{
-      shard.io_->get_executor()};
+  Poller poller;
   Ownership ownership;
   std::deque<Task> line;    // from post_slice()
   size_t receipts_due = 0;  // of shards that have mail from a turn with long work
@@ -164,7 +90,9 @@ struct Shard::Wakeup {
   std::atomic<clockid_t> cpu_clock{0};  // of the thread in run()
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
-  std::atomic<bool> signalled{false};  // a handler for it is on its way
+  // The sender sets the first and then reads the second, and the shard does the opposite. So either
+  // the shard sees its mail before it waits, or the sender sees that it has to end the wait.
+  std::atomic<bool> signalled{false}, waiting{false};
 };
 
 void Shard::Wakeup::run_local_mail() {
@@ -173,21 +101,33 @@ void Shard::Wakeup::run_local_mail() {
   shard.mail_.clear();
 }
 
-void Shard::Wakeup::wait() {
-  timer.set(shard.timers_.next_due());
-  shard.time_is_stale_ = true;  // The first handler must not see the time before the wait.
-  current_wait = {std::exchange(current_shard, nullptr), &ownership};
-  ownership.vacant = true;
-  ownership.mutex.unlock();
-  shard.io_->run_one();
-  end_shard_wait();
+void Shard::Wakeup::serve_sockets(bool may_wait) {
+  bool idle = may_wait && !has_work();
+  for (int room = 0, count = 0; count == room && shard.handlers_left() > 0; idle = false) {
+    if (!poller.prepare(idle)) return;
+    room = std::min(shard.handlers_left(), Poller::kEventsMax);
+    count = idle ? wait(room) : poller.collect(room, false);
+    shard.time_is_stale_ = true;
+    poller.dispatch(shard, count);
+  }
 }
 
-void end_shard_wait() {
-  if (!current_wait.shard) return;
-  current_wait.ownership->mutex.lock();
-  current_wait.ownership->vacant = false;
-  current_shard = std::exchange(current_wait, {}).shard;
+int Shard::Wakeup::wait(int most) {
+  waiting = true;
+  if (signalled) {
+    waiting = false;
+    return poller.collect(most, false);
+  }
+  poller.wake_at(shard.timers_.next_due());
+  current_shard = nullptr;
+  ownership.vacant = true;
+  ownership.mutex.unlock();
+  const int count = poller.collect(most, true);
+  waiting.store(false, std::memory_order_relaxed);
+  ownership.mutex.lock();
+  ownership.vacant = false;
+  current_shard = &shard;
+  return count;
 }
 
 bool Shard::Wakeup::lend_turn(std::vector<Task>& batch) {
@@ -204,12 +144,11 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch) {
     run_local_mail();
     shard.end_turn();
   }
-  timer.set(shard.timers_.next_due());
-  shard.time_is_stale_ = true;
+  poller.wake_at(shard.timers_.next_due());
   current_shard = borrower;
   const bool unfinished = has_work() || shard.stopping_;
   lock.unlock();
-  if (unfinished) wake();
+  if (unfinished) poller.wake();
   return true;
 }
 
@@ -253,10 +192,6 @@ Shard::~Shard() {
   mail_.clear();
   outboxes_.clear();
   wakeup_->inbox.clear();
-  // The descriptors belong to the io_context's services: first they, then it.
-  wakeup_->timer.cancel();
-  wakeup_->keep.reset();
-  io_->poll();
   wakeup_.reset();
 }
 
@@ -294,7 +229,7 @@ void Shard::deliver(std::vector<Task>& batch) {
     }
   }
   batch.clear();
-  if (!wakeup_->signalled.exchange(true, std::memory_order_acq_rel)) wakeup_->wake();
+  if (!wakeup_->signalled.exchange(true) && wakeup_->waiting) wakeup_->poller.wake();
 }
 
 /// Waking a thread takes longer than a small turn does. A shard that has nothing else to do
@@ -417,12 +352,7 @@ int Shard::handlers_left() const {
 
 bool Shard::turn(bool may_wait) {
   handlers_ = postponed_ = 0;
-  if (may_wait && !wakeup_->has_work()) wakeup_->wait();
-  refresh_now();
-  // If the wait has served sockets, asking the kernel again would seldom find more.
-  if (handlers_ == 0) {
-    while (handlers_left() > 0 && io_->poll_one() > 0) ++handlers_;
-  }
+  wakeup_->serve_sockets(may_wait);
   wakeup_->may_borrow = may_wait && handlers_ < kHandlersPerTurn;
   bool any = handlers_ > 0;
   any = take_mail() || any;

@@ -1,8 +1,10 @@
 #include <gtest/gtest.h>
+#include <sys/epoll.h>
+#include <sys/eventfd.h>
 
+#include <algorithm>
 #include <atomic>
-#include <boost/asio/io_context.hpp>
-#include <boost/asio/post.hpp>
+#include <deque>
 #include <future>
 #include <optional>
 #include <string>
@@ -12,7 +14,7 @@
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
-#include "tarrymq/runtime/shard_handler.h"
+#include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
 
 namespace tarry {
@@ -44,6 +46,9 @@ struct Hook final : TurnHook {
   void on_turn_end() override { call(); }
   std::function<void()> call;
 };
+
+/// A descriptor that is readable until it is closed.
+Descriptor readable() { return Descriptor(::eventfd(1, EFD_CLOEXEC)); }
 
 TEST(Shard, MailFromOneShardToAnotherArrivesInOrder) {
   constexpr int kCount = 20'000;
@@ -210,6 +215,20 @@ TEST_F(BorrowedTurn, DoesNotRunMailFromOutside) {
   EXPECT_TRUE(comes_true());
 }
 
+TEST_F(BorrowedTurn, MayCloseASocketThatHasEndedTheWait) {
+  ShardSocket socket(readable(), [](uint32_t) { ADD_FAILURE() << "reported after its close"; });
+  ASSERT_TRUE(in_borrowed_turn([&] {
+    const int64_t cpu_before_ns = to.shard.cpu_ns();
+    ASSERT_TRUE(socket.watch(to.shard, EPOLLIN));
+    // The thread may be blocked by this turn already, so the wait for it to run has a bound.
+    for (int i = 0; i < 10'000 && to.shard.cpu_ns() == cpu_before_ns; ++i)
+      std::this_thread::yield();
+    socket.close();
+  }));
+  to.shard.post([this] { done.set_value(); });
+  EXPECT_TRUE(comes_true());
+}
+
 TEST_F(BorrowedTurn, IsNotRepeatedSoonIfItTookLong) {
   ASSERT_TRUE(in_borrowed_turn([&] { clock.ns += 10'000'000; }));
   for (int i = 0; i < 20; ++i) EXPECT_FALSE(post_once([] {}));
@@ -238,16 +257,61 @@ TEST(Shard, ATimerFiresWithoutAnyOtherWorkAndNotEarly) {
 TEST(Shard, AHandlerAfterALongWaitDoesNotSeeTheTimeBeforeTheWait) {
   ManualClock clock;
   Shard shard(ShardId(0), clock);
-  // The handler that ends the wait runs inside it; a deadline it sets must not lie in the past
-  // already.
+  // A deadline that the handler sets must not lie in the past already.
   SteadyTime seen{};
-  boost::asio::post(shard.io(), shard_handler([&] {
-                      clock.advance_ms(60'000);  // the wait, as far as the shard can tell
-                      seen = shard.steady_now();
-                      shard.stop();
-                    }));
+  ShardSocket socket(readable(), [&](uint32_t) {
+    clock.advance_ms(60'000);  // the wait, as far as the shard can tell
+    seen = shard.steady_now();
+    shard.stop();
+  });
+  ASSERT_TRUE(socket.watch(shard, EPOLLIN));
   shard.run();
   EXPECT_EQ(seen, clock.steady_now());
+}
+
+TEST(Shard, AReadySocketIsReportedOnceInEachTurnWhileItIsWatched) {
+  ManualClock clock;
+  Shard shard(ShardId(0), clock);
+  int calls = 0;
+  ShardSocket socket(readable(), [&](uint32_t) { ++calls; });
+  ASSERT_TRUE(socket.watch(shard, EPOLLIN));
+  for (int turn = 1; turn <= 3; ++turn) {
+    shard.run_turn_for_test();
+    EXPECT_EQ(calls, turn);
+  }
+  socket.unwatch();
+  EXPECT_FALSE(shard.run_turn_for_test());
+}
+
+TEST(Shard, AHandlerMayCloseOtherSocketsThatAreReady) {
+  ManualClock clock;
+  Shard shard(ShardId(0), clock);
+  int calls = 0;
+  std::deque<ShardSocket> sockets;
+  for (int i = 0; i < 3; ++i) {
+    sockets.emplace_back(readable(), [&](uint32_t) {
+      ++calls;
+      for (ShardSocket& socket : sockets) socket.close();
+    });
+    ASSERT_TRUE(sockets.back().watch(shard, EPOLLIN));
+  }
+  shard.run_turn_for_test();
+  EXPECT_EQ(calls, 1);
+}
+
+TEST(Shard, ACrowdOfReadySocketsIsServedInRotation) {
+  ManualClock clock;
+  Shard shard(ShardId(0), clock);
+  std::vector<int> calls(200);
+  std::deque<ShardSocket> sockets;
+  for (int& count : calls) {
+    sockets.emplace_back(readable(), [&count](uint32_t) { ++count; });
+    ASSERT_TRUE(sockets.back().watch(shard, EPOLLIN));
+  }
+  shard.run_turn_for_test();
+  EXPECT_GT(std::ranges::count(calls, 0), 0);
+  for (int turn = 0; turn < 10; ++turn) shard.run_turn_for_test();
+  EXPECT_LE(std::ranges::max(calls) - std::ranges::min(calls), 1);
 }
 
 TEST(Shard, AnEarlierTimerSetLaterFiresFirst) {
