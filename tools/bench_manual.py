@@ -21,7 +21,7 @@ from typing import Any, Callable, Iterable, Iterator, Sequence
 
 import pytest
 
-sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster")]
+sys.path += [str(Path(__file__).resolve().parents[1] / "tests" / folder) for folder in ("", "load", "cluster", "bench")]
 import bench_clusters  # noqa: E402
 import bench_ids  # noqa: E402
 import bench_links  # noqa: E402
@@ -34,6 +34,7 @@ import sizing  # noqa: E402
 from cluster_rig import Cluster, in_sync, run_apart  # noqa: E402
 from harness import PROGRAM, Broker, check  # noqa: E402
 from harness.rabbitmq import RabbitMQ  # noqa: E402
+from operations import report, run  # noqa: E402
 
 Figures = dict[str, float]   # by the keys of tarrymqperf's result
 Cell = Callable[[Figures], str]
@@ -149,6 +150,7 @@ class Manual:
     def print_sections(self, names: list[str]) -> int:
         sections = {"machine": ("Machine and method", self.machine),
                     "perftest": ("Measured with RabbitMQ's PerfTest", self.perftest),
+                    "operations": ("Every operation", self.operations),
                     "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
                     "streams": ("Streams", self.streams), "failing": ("Failing messages", self.failing),
                     "jitter": ("Retries with jitter", self.jitter), "outage": ("After an outage", self.outage),
@@ -209,6 +211,10 @@ class Manual:
                     "PerfTest's CPU time for each message": CLIENT_CPU}
             for name, form in rows.items():
                 yield row(name, *(form(found[load][broker]) for broker in self.brokers))
+
+    def operations(self) -> Lines:
+        brokers = [broker for broker in self.brokers if broker != "quorum"]
+        return report.for_the_manual(run.figures(self.options, brokers, self.bench.start, []), TITLES)
 
     def many(self) -> Lines:
         yield head("Workload", *(TITLES[broker] for broker in self.brokers))

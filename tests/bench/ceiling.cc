@@ -1,11 +1,13 @@
 // The ceiling: what this machine can do with AMQP when a broker does next to nothing. Frames are
 // parsed, a publish goes on as a delivery to the queue's consumers in turn, acknowledgements are
 // read and forgotten. No checks, no order promised, one thread. It is there to be compared with
-// (tools/bench), never to be used.
+// (tools/bench), never to be used. Other methods and HTTP requests, on the same port, get a fixed
+// answer.
 //   ceiling PORT [none|map|sync DIR]
 //     none  Nothing is stored.
 //     map   Each message is copied into a mapped segment in DIR.
 //     sync  The messages of one round of reads are written and synced before they are delivered.
+//           So are declarations, bindings, deletions, and HTTP requests other than GET.
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <netinet/tcp.h>
@@ -25,6 +27,7 @@
 #include <string>
 #include <string_view>
 #include <unordered_map>
+#include <utility>
 #include <vector>
 
 namespace {
@@ -120,11 +123,11 @@ struct Route {
 
 struct Peer {
   int fd = -1;
-  std::vector<char> in = std::vector<char>(kInput);
+  std::unique_ptr<char[]> in = std::make_unique_for_overwrite<char[]>(kInput);
   size_t begin = 0, end = 0;
   std::string out;
   size_t sent = 0;
-  bool greeted = false, confirms = false, dirty = false;
+  bool greeted = false, confirms = false, dirty = false, awaits_room = false;
   uint64_t published = 0, confirmed = 0, tag = 0;
   std::string deliver;  // basic.deliver for its consumer, the tag to be patched at tag_at
   size_t tag_at = 0;
@@ -191,12 +194,16 @@ class Echo {
     if (!peer.dirty) touched_.push_back(&peer);
     peer.dirty = true;
   }
-  void drop(Peer& peer) {
+  void cancel(Peer& peer) {
+    peer.published = peer.confirmed = peer.tag = 0;
+    peer.confirms = false;
     for (auto& [name, route] : routes_) {
       std::erase(route->consumers, &peer);
       route->next = 0;
     }
-    last_ = nullptr;
+  }
+  void drop(Peer& peer) {
+    cancel(peer);
     ::close(peer.fd);
     peers_.erase(&peer);
   }
@@ -204,12 +211,12 @@ class Echo {
     for (int i = 0; i < kReceives; ++i) {
       if (peer.begin == peer.end) peer.begin = peer.end = 0;
       if (kInput - peer.end < kInput / 4) {
-        std::memmove(peer.in.data(), peer.in.data() + peer.begin, peer.end - peer.begin);
+        std::memmove(peer.in.get(), peer.in.get() + peer.begin, peer.end - peer.begin);
         peer.end -= peer.begin;
         peer.begin = 0;
       }
       size_t room = kInput - peer.end;
-      ssize_t got = ::recv(peer.fd, peer.in.data() + peer.end, room, 0);
+      ssize_t got = ::recv(peer.fd, peer.in.get() + peer.end, room, 0);
       if (got == 0 || (got < 0 && errno != EAGAIN)) {
         gone_.push_back(&peer);
         return;
@@ -223,13 +230,16 @@ class Echo {
   void parse(Peer& peer) {
     if (!peer.greeted) {
       if (peer.end - peer.begin < 8) return;
+      if (peer.in[peer.begin] != 'A') return answer_http(peer);
       peer.begin += 8;
       peer.greeted = true;
-      std::string start("\0\x09\0\0\0\0\0\0\0\5PLAIN\0\0\0\5en_US", 24);
-      method(peer, 0, 10, 10, start);
+      constexpr char kStart[] =
+          "\0\x09\0\0\0\x34\14capabilitiesF\0\0\0\x22\22publisher_confirmst\1\12basic.nackt\1"
+          "\0\0\0\5PLAIN\0\0\0\5en_US";
+      method(peer, 0, 10, 10, {kStart, sizeof kStart - 1});
     }
     for (;;) {
-      const char* at = peer.in.data() + peer.begin;
+      const char* at = peer.in.get() + peer.begin;
       size_t left = peer.end - peer.begin;
       if (left < kOver) break;
       size_t whole = get32(at + 3) + kOver;
@@ -248,6 +258,21 @@ class Echo {
       ack[8] = 1;
       method(peer, 1, 60, 80, {ack, sizeof ack});
     }
+  }
+  void answer_http(Peer& peer) {
+    constexpr std::string_view kEnd = "\r\n\r\n", kLength = "Content-Length: ";
+    const std::string_view request(peer.in.get() + peer.begin, peer.end - peer.begin);
+    const size_t head = request.find(kEnd);
+    if (head == request.npos) return;
+    size_t whole = head + kEnd.size();
+    if (const size_t at = request.find(kLength); at < head)
+      whole += std::strtoul(&request[at + kLength.size()], nullptr, 10);
+    if (request.size() < whole) return;
+    if (!request.starts_with("GET") && !request.substr(0, head).contains("/get "))
+      keeper_.keep(request);
+    peer.begin += whole;
+    peer.out += "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}";
+    touch(peer);
   }
   /// Bytes of the whole message, 0 while it is not whole.
   size_t publish(Peer& peer, const char* at, size_t left, size_t method_bytes) {
@@ -286,19 +311,24 @@ class Echo {
   }
   void answer(Peer& peer, uint16_t channel, uint32_t key, std::string_view args) {
     auto is = [&](uint32_t c, uint32_t m) { return key == (c << 16 | m); };
+    const auto klass = static_cast<uint16_t>(key >> 16), id = static_cast<uint16_t>(key);
+    if (klass == 40 || klass == 50) keeper_.keep(args);
     if (is(10, 11)) method(peer, 0, 10, 30, {"\x07\xFF\0\2\0\0\0\0", 8});
     if (is(10, 40)) method(peer, 0, 10, 41, {"\0", 1});
     if (is(10, 50)) method(peer, 0, 10, 51, {});
     if (is(20, 10)) method(peer, channel, 20, 11, {"\0\0\0\0", 4});
-    if (is(20, 40)) method(peer, channel, 20, 41, {});
+    if (is(20, 20)) method(peer, channel, 20, 21, args);
+    if (is(30, 10)) method(peer, channel, 30, 11, {"\0\1", 2});
     if (is(50, 10))
       method(peer, channel, 50, 11,
              std::string(args.substr(2, static_cast<uint8_t>(args[2]) + 1)) + std::string(8, '\0'));
-    if (is(50, 20)) method(peer, channel, 50, 21, {});
-    if (is(50, 40)) method(peer, channel, 50, 41, {"\0\0\0\0", 4});
-    if (is(40, 10)) method(peer, channel, 40, 11, {});
-    if (is(40, 20)) method(peer, channel, 40, 21, {});
-    if (is(60, 10)) method(peer, channel, 60, 11, {});
+    if (is(50, 30) || is(50, 40)) method(peer, channel, 50, id + 1, {"\0\0\0\0", 4});
+    if (is(20, 40) || klass == 40 || is(50, 20) || is(50, 50) || is(60, 10) || is(60, 110) ||
+        klass == 90)
+      method(peer, channel, klass, is(40, 40) ? 51 : id + 1, {});
+    if (is(20, 40) || is(60, 30)) cancel(peer);
+    if (is(60, 30)) method(peer, channel, 60, 31, args.substr(0, args.size() - 1));
+    if (is(60, 70)) get(peer, channel);
     if (is(60, 20)) consume(peer, channel, args);
     if (is(85, 10)) {
       peer.confirms = true;
@@ -307,19 +337,28 @@ class Echo {
   }
   void consume(Peer& peer, uint16_t channel, std::string_view args) {
     std::string queue(args.substr(3, static_cast<uint8_t>(args[2])));
-    method(peer, channel, 60, 21, {"\1c", 2});
-    std::string body("\0\x3C\0\x3C\1c", 6);
+    std::string_view tag = args.substr(3 + queue.size());
+    tag = tag[0] ? tag.substr(0, static_cast<uint8_t>(tag[0]) + 1) : "\1c";
+    method(peer, channel, 60, 21, tag);
+    std::string body = std::string("\0\x3C\0\x3C", 4).append(tag);
     body += std::string(9, '\0');  // the tag, and not redelivered
     body += '\0';                  // default exchange
     body += static_cast<char>(queue.size()) + queue;
-    peer.tag_at = kHead + 6;
+    peer.tag_at = kHead + 4 + tag.size();
     peer.deliver = framed(1, body);
     auto& route = routes_[queue];
     if (!route) route = std::make_unique<Route>(Route{.name = queue, .consumers = {}});
     route->consumers.push_back(&peer);
   }
-  static std::string framed(uint16_t channel, std::string_view payload) {
-    std::string frame("\1", 1);
+  /// Every queue has an endless supply of messages without a body.
+  void get(Peer& peer, uint16_t channel) {
+    char fields[15] = {};
+    put64(fields, ++peer.tag);
+    method(peer, channel, 60, 71, {fields, sizeof fields});
+    peer.out += framed(channel, std::string("\0\x3C", 2).append(12, '\0'), 2);
+  }
+  static std::string framed(uint16_t channel, std::string_view payload, char type = 1) {
+    std::string frame(1, type);
     frame += static_cast<char>(channel >> 8);
     frame += static_cast<char>(channel);
     char size[4];
@@ -354,7 +393,8 @@ class Echo {
       peer.out.erase(0, peer.sent);
       peer.sent = 0;
     }
-    watch(peer.fd, &peer, EPOLLIN | (all ? 0u : EPOLLOUT), EPOLL_CTL_MOD);
+    if (std::exchange(peer.awaits_room, !all) == all)
+      watch(peer.fd, &peer, EPOLLIN | (all ? 0u : EPOLLOUT), EPOLL_CTL_MOD);
   }
 
   Keeper keeper_;
