@@ -73,7 +73,9 @@ class Meter:
         self.each_ns = max(1, (self.spent_ns - before) / count)
 
     def warm_up(self, recipe: Recipe) -> None:
-        self.batch(recipe, 1)
+        self.each_ns = SAMPLE_NS
+        if not recipe.tool:   # Each command starts cold anyway.
+            self.batch(recipe, 1)
         if self.each_ns < SAMPLE_NS / 10 and recipe.most > FEW and not recipe.count:   # The first ran on cold caches.
             self.batch(recipe, FEW)
 

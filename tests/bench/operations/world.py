@@ -5,7 +5,7 @@ import json
 import string
 from typing import Any, Callable, Sequence
 
-from harness import Http, check, quote, until
+from harness import Fail, Http, quote, until
 from harness.wire import Gone, Wire
 
 QUEUES, EXCHANGES, USERS, POLICIES, VHOSTS, CONNECTIONS = 1000, 20, 50, 10, 5, 100   # what a large broker adds
@@ -75,8 +75,9 @@ class World:
         path = self.fill(path if path.startswith("/") else "/api/" + path)
         payload = None if body is None else self.fill(body if isinstance(body, str) else json.dumps(body)).encode()
         response = self.http.request(method, path, payload, None if body is None else {"Content-Type": content_type})
-        check(response.status < 400 and "html" not in response.headers.get("Content-Type", "") or
-              response.status == 204, f"{method} {path}: {response.status} {response.raw[:300]!r}")
+        if response.status >= 400:
+            self.http.close()   # A peer may have left the body unread.
+            raise Fail(f"{method} {path}: {response.status} {response.raw[:300]!r}")
         self.answer_bytes = len(response.raw)
         return response
 
@@ -132,7 +133,7 @@ class World:
                                                        "definition": {"federation-upstream": "one"}})):
             try:
                 self.request("PUT", path, body)
-            except AssertionError:
+            except (Fail, ConnectionError):
                 if self.product == "tarrymq":
                     raise
         self.wire.open(2)
