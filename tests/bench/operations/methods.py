@@ -62,11 +62,9 @@ def fill(world: World) -> None:
     until(lambda: world.wire.depth(1, "work") == world.n or world.product == "bare", "the queue fills", pause_s=0.001)
 
 
-def get(no_ack: bool) -> Step:
-    def step(world: World) -> None:
-        world.wire.method(1, *IDS["basic.get"], b"\0\0" + short("work") + bytes([no_ack]))
-        receive(world, Delivery)
-    return step
+def get(world: World) -> None:
+    world.wire.method(1, *IDS["basic.get"], b"\0\0" + short("work") + b"\1")
+    receive(world, Delivery)
 
 
 def get_nothing(world: World) -> None:
@@ -106,7 +104,8 @@ def pair(making: str, make: Step, removing: str, remove: Step, **options: Any) -
 
 
 def settling(name: str, bits: int) -> Recipe:
-    return Recipe([settle(name, bits)], [get(False)], first=[fill], last=[PURGE], bare="none")
+    return Recipe([settle(name, bits)], first=[fill, CONSUME, lambda world: receive(world, Delivery, world.n), CANCEL],
+                  last=[PURGE], most=1000)
 
 
 OPEN = call("channel.open", "", own_channel=True)
@@ -117,6 +116,7 @@ PURGE = call("queue.purge", b"\0\0", "work", b"\0")
 CONSUME = call("basic.consume", b"\0\0", "work", "tag$n", b"\0", NO_TABLE)
 CANCEL = call("basic.cancel", "tag$n", b"\0")
 CONFIRMS, TRANSACTIONS = call("confirm.select", b"\0"), call("tx.select")
+# A method without an answer has no bare server, because its cost depends on how many of them one read finds.
 RECIPES = {
     **pair("connection.open", connect, "connection.close", disconnect, bare="none", most=20),
     **pair("channel.open", OPEN, "channel.close", CLOSE, bare="none"),
@@ -147,8 +147,8 @@ RECIPES = {
                           bare="sync"),
     "basic.qos": Recipe([call("basic.qos", struct.pack(">IHB", 0, 10, 0))], bare="none"),
     **pair("basic.consume", CONSUME, "basic.cancel", CANCEL, bare="none"),
-    "basic.publish": Recipe([publish()], last=[PURGE], most=1000, bare="none"),
-    "basic.publish, transient": Recipe([publish(persistent=False)], last=[PURGE], most=1000, bare="none"),
+    "basic.publish": Recipe([publish()], last=[PURGE], most=1000),
+    "basic.publish, transient": Recipe([publish(persistent=False)], last=[PURGE], most=1000),
     "basic.publish, confirmed": Recipe([publish(), awaited(Confirm)], first=[CONFIRMS], last=[PURGE], bare="sync"),
     "basic.publish, confirmed, transient": Recipe([publish(persistent=False), awaited(Confirm)], first=[CONFIRMS],
                                                   last=[PURGE], bare="none"),
@@ -157,7 +157,7 @@ RECIPES = {
     "basic.publish, returned": Recipe([publish("nowhere", "events", mandatory=True), awaited(Returned)]),
     "basic.publish, delivered": Recipe([publish(), awaited(Delivery)], bare="none", first=[
         call("basic.consume", b"\0\0", "work", "tag", b"\2", NO_TABLE)]),
-    "basic.get": Recipe([get(True)], first=[fill], bare="none"),
+    "basic.get": Recipe([get], first=[fill], bare="none"),
     "basic.get, empty": Recipe([get_nothing]),
     "basic.ack": settling("basic.ack", 0),
     "basic.reject": settling("basic.reject", 0),
@@ -165,7 +165,7 @@ RECIPES = {
     "basic.nack": settling("basic.nack", 0),
     "basic.nack, requeue": settling("basic.nack", 2),
     "basic.recover": Recipe([call("basic.recover", b"\1")], bare="none"),
-    "basic.recover-async": Recipe([call("basic.recover-async", b"\1")], bare="none"),
+    "basic.recover-async": Recipe([call("basic.recover-async", b"\1")], most=1000),
     "confirm.select": Recipe([call("confirm.select", b"\0", own_channel=True)], [OPEN], [CLOSE], most=50, bare="none"),
     "tx.select": Recipe([call("tx.select", own_channel=True)], [OPEN], [CLOSE], most=50, bare="none"),
     "tx.commit": Recipe([publish(), call("tx.commit")], first=[TRANSACTIONS], last=[PURGE], bare="sync"),
