@@ -8,11 +8,13 @@
 #include <cstdint>
 #include <deque>
 #include <mutex>
+#include <thread>
 #include <utility>
 
 #include "runtime/poller.h"
 #include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/slices.h"
 
@@ -37,6 +39,43 @@ constexpr int64_t kBorrowedNsMax = 250'000;
 constexpr int64_t kBorrowPauseFactor = 32, kBorrowPauseNsMax = 100'000'000;
 // A turn often leaves a task for the next one, which is not worth waking the thread for.
 constexpr int kBorrowedTurnsMax = 2;
+
+/// Decides whether a thread may borrow a turn, by how long its last one took.
+class BorrowPause {
+ public:
+  bool lasts_at(SteadyTime now) const { return now < until_; }
+  void note_turn(SteadyTime began, SteadyTime ended) {
+    if (const int64_t took_ns = ended.ns - began.ns; took_ns > kBorrowedNsMax)
+      until_ = {ended.ns + std::min(took_ns * kBorrowPauseFactor, kBorrowPauseNsMax)};
+  }
+
+ private:
+  SteadyTime until_{INT64_MIN};
+};
+thread_local BorrowPause borrow_pause;
+thread_local SpareThread* spare_thread = nullptr;
+
+/// The tasks of when_shard_rests(), for a thread in Shard::run().
+class RestTasks {
+ public:
+  void add(Task task) { tasks_.push_back(std::move(task)); }
+  void run() {
+    turns_ = 0;
+    for (Task& task : std::exchange(tasks_, {})) task();
+  }
+  /// A request that involves another shard takes up to three turns, all of them short.
+  void after_turn(SteadyTime turn_began, const Clock& clock) {
+    constexpr int kTurnsMax = 4;
+    constexpr int64_t kShortTurnNs = 500'000;
+    if (tasks_.empty()) return;
+    if (++turns_ == kTurnsMax || clock.steady_now().ns - turn_began.ns > kShortTurnNs) run();
+  }
+
+ private:
+  std::vector<Task> tasks_;
+  int turns_ = 0;
+};
+thread_local RestTasks* rest_tasks = nullptr;
 
 /// The right to touch a shard's state. The shard's thread holds it except while it waits.
 struct Ownership {
@@ -74,11 +113,18 @@ struct Shard::Wakeup {
   /// Runs the handlers of the sockets that are ready.
   void serve_sockets(bool may_wait);
   int wait(int most);
-  /// Runs `batch` and the end of a turn on the calling thread. Returns false, and leaves the batch
-  /// alone, unless the shard is idle.
-  bool lend_turn(std::vector<Task>& batch);
+  /// Makes sure that the shard takes its inbox.
+  void signal() {
+    if (!signalled.exchange(true) && waiting) poller.wake();
+  }
+  /// Runs `batch` and the end of a turn on the calling thread, or the mail that `visitor` has left.
+  /// Returns false, and leaves both alone, unless the shard is idle and the thread has no pause.
+  bool lend_turn(std::vector<Task>& batch, const SpareThread* visitor = nullptr);
   /// Tries lend_turn() of the recipient, if this shard can spare the time.
-  bool borrow_turn(Outbox& box);
+  bool borrow_turn(Outbox& box) {
+    return may_borrow && !has_work() && !signalled.load(std::memory_order_relaxed) &&
+           box.to->wakeup_->lend_turn(box.tasks);
+  }
 
   Shard& shard;
   Poller poller;
@@ -86,10 +132,11 @@ struct Shard::Wakeup {
   std::deque<Task> line;    // from post_slice()
   size_t receipts_due = 0;  // of shards that have mail from a turn with long work
   bool may_borrow = false;  // at the end of this turn
-  SteadyTime borrow_again_at{INT64_MIN};
   std::atomic<clockid_t> cpu_clock{0};  // of the thread in run()
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
+  const SpareThread* sole_sender = nullptr;  // of all that is in the inbox; guarded by mutex
+  std::atomic<int> visitors{0};              // SpareThreads that have left mail and will come back
   // The sender sets the first and then reads the second, and the shard does the opposite. So either
   // the shard sees its mail before it waits, or the sender sees that it has to end the wait.
   std::atomic<bool> signalled{false}, waiting{false};
@@ -113,6 +160,7 @@ void Shard::Wakeup::serve_sockets(bool may_wait) {
 }
 
 int Shard::Wakeup::wait(int most) {
+  if (!signalled) rest_tasks->run();
   waiting = true;
   if (signalled) {
     waiting = false;
@@ -130,14 +178,19 @@ int Shard::Wakeup::wait(int most) {
   return count;
 }
 
-bool Shard::Wakeup::lend_turn(std::vector<Task>& batch) {
+bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visitor) {
+  const SteadyTime began = shard.clock_.steady_now();
+  if (borrow_pause.lasts_at(began)) return false;
   std::unique_lock lock(ownership.mutex, std::try_to_lock);
   if (!lock || !ownership.vacant || has_work() || shard.stopping_) return false;
   // Earlier mail must run first. It is left to the shard's own thread, because a task from outside
   // may wait for the other shards, as recovery does.
-  if (const std::lock_guard inbox_lock(mutex); !inbox.empty()) return false;
+  if (const std::lock_guard inbox_lock(mutex); !inbox.empty()) {
+    if (!visitor || visitor != sole_sender) return false;
+    batch.swap(inbox);
+  }
   Shard* borrower = std::exchange(current_shard, &shard);
-  may_borrow = false;
+  may_borrow = visitor != nullptr;
   shard.local_mail_.swap(batch);
   for (int n = 0; n < kBorrowedTurnsMax && has_work() && !shard.stopping_; ++n) {
     shard.refresh_now();
@@ -149,19 +202,19 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch) {
   const bool unfinished = has_work() || shard.stopping_;
   lock.unlock();
   if (unfinished) poller.wake();
+  borrow_pause.note_turn(began, shard.clock_.steady_now());
   return true;
 }
 
-bool Shard::Wakeup::borrow_turn(Outbox& box) {
-  if (!may_borrow || has_work() || signalled.load(std::memory_order_relaxed) ||
-      shard.steady_now_ < borrow_again_at)
-    return false;
-  const SteadyTime began = shard.clock_.steady_now();
-  if (!box.to->wakeup_->lend_turn(box.tasks)) return false;
-  const SteadyTime ended = shard.clock_.steady_now();
-  if (const int64_t took_ns = ended.ns - began.ns; took_ns > kBorrowedNsMax)
-    borrow_again_at = {ended.ns + std::min(took_ns * kBorrowPauseFactor, kBorrowPauseNsMax)};
-  return true;
+void when_shard_rests(Task task) { rest_tasks ? rest_tasks->add(std::move(task)) : task(); }
+
+SpareThread::SpareThread() {
+  if (!current_shard && !spare_thread) spare_thread = this;
+}
+
+SpareThread::~SpareThread() {
+  if (spare_thread == this) spare_thread = nullptr;
+  if (visit_) visit_();
 }
 
 TurnHook::~TurnHook() { leave_turn(); }
@@ -180,6 +233,7 @@ Shard::Shard(ShardId id, const Clock& clock)
       wakeup_(std::make_unique<Wakeup>(*this)) {}
 
 Shard::~Shard() {
+  while (wakeup_->visitors > 0) std::this_thread::yield();
   // What has a hook may live on in another shard's mail.
   hooks_[0].insert(hooks_[0].end(), running_hooks_.begin(), running_hooks_.end());
   for (auto& list : hooks_) {
@@ -220,16 +274,28 @@ void Shard::post(Task task) {
 }
 
 void Shard::deliver(std::vector<Task>& batch) {
+  SpareThread* spare = spare_thread;
+  if (spare && !spare->recipient_ && wakeup_->waiting) {
+    ++wakeup_->visitors;
+    spare->recipient_ = this;
+    spare->visit_ = [spare, wakeup = wakeup_.get()] {
+      if (std::vector<Task> mail; !wakeup->lend_turn(mail, spare)) wakeup->signal();
+      --wakeup->visitors;
+    };
+  }
+  if (spare && spare->recipient_ != this) spare = nullptr;
   {
     std::lock_guard lock(wakeup_->mutex);
     if (wakeup_->inbox.empty()) {
       wakeup_->inbox.swap(batch);
+      wakeup_->sole_sender = spare;
     } else {
       for (auto& task : batch) wakeup_->inbox.push_back(std::move(task));
+      if (wakeup_->sole_sender != spare) wakeup_->sole_sender = nullptr;
     }
   }
   batch.clear();
-  if (!wakeup_->signalled.exchange(true) && wakeup_->waiting) wakeup_->poller.wake();
+  if (!spare) wakeup_->signal();
 }
 
 /// Waking a thread takes longer than a small turn does. A shard that has nothing else to do
@@ -371,7 +437,14 @@ void Shard::run() {
   if (clockid_t clock = 0; ::pthread_getcpuclockid(::pthread_self(), &clock) == 0)
     wakeup_->cpu_clock = clock;
   const std::lock_guard lock(wakeup_->ownership.mutex);
-  while (!stopping_) turn(true);
+  RestTasks rest;
+  rest_tasks = &rest;
+  while (!stopping_) {
+    turn(true);
+    rest.after_turn(steady_now_, clock_);
+  }
+  rest_tasks = nullptr;
+  rest.run();
   wakeup_->may_borrow = false;
   flush_outboxes();
   current_shard = nullptr;

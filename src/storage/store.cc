@@ -319,9 +319,10 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
   // First through the barrier: what was handed over before may still be on its way to these files,
   // and a write that finds its directory gone would pass for a disk that fails. Refused at the end
   // of the process: the tombstone makes the next start do it.
-  (void)impl_->barrier->run([impl = impl_.get(), id, path = queue_directory(id),
-                             transient = transient_directory(id),
-                             removed = std::move(removed)]() mutable {
+  // A transient queue has removed its segments already, so its directory can wait longer.
+  const auto patience = removed ? Barrier::kRemovalPatience : std::chrono::seconds(1);
+  Task remove = [impl = impl_.get(), id, path = queue_directory(id),
+                 transient = transient_directory(id), removed = std::move(removed)]() mutable {
     impl->barrier->give_up(id);
     impl->pool->forget_below(path);
     impl->pool->forget_below(transient);
@@ -334,7 +335,8 @@ void Store::remove_queue_directory(QueueId id, Task removed) {
         impl->store_thread.run(std::move(removed));
       });
     });
-  });
+  };
+  (void)impl_->barrier->run(std::move(remove), patience);
 }
 
 std::string Store::read_alarm() const { return impl_->read_alarm.text(); }

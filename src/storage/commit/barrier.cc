@@ -5,6 +5,7 @@
 
 #include "storage/files/file_calls.h"
 #include "storage/files/read_alarm.h"
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -104,11 +105,12 @@ void Barrier::submit(BarrierLink& link, std::unique_ptr<Submission> submission) 
   wake_.notify_one();
 }
 
-bool Barrier::run(Task task) {
+bool Barrier::run(Task task, milliseconds patience) {
   {
     std::lock_guard lock(mutex_);
     if (stopping_) return false;
     inbox_.push_back({nullptr, nullptr, std::move(task)});
+    if (patience.count() > 0 && wakes_at_ <= steady_clock::now() + patience) return true;
   }
   wake_.notify_one();
   return true;
@@ -153,7 +155,9 @@ bool Barrier::wait_for_work() {
   });
   milliseconds wait = lazy ? milliseconds(50) : kSpaceCheck;
   if (cleaning_due() || install_due() || (flush_wanted() && !any_failing_)) return !stopping_;
-  wake_.wait_for(lock, wait, [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
+  wakes_at_ = steady_clock::now() + wait;
+  wake_.wait_until(lock, wakes_at_,
+                   [&] { return stopping_ || space_check_wanted_ || !inbox_.empty(); });
   return !stopping_;
 }
 
@@ -442,6 +446,15 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
   return syncing;
 }
 
+void Barrier::publish(const std::vector<BarrierLink*>& links,
+                      const std::vector<BarrierLink*>& synced) {
+  std::optional<SpareThread> sends_the_confirms;
+  if (const std::lock_guard lock(mutex_); inbox_.empty()) sends_the_confirms.emplace();
+  for (BarrierLink* link : links)
+    link->publish(options_.durability != Durability::fsync || std::ranges::count(synced, link) > 0,
+                  replicator_);
+}
+
 bool Barrier::run_round(bool lazily_too) {
   std::vector<Incoming> batch;
   std::vector<BarrierLink*> links;
@@ -478,9 +491,7 @@ bool Barrier::run_round(bool lazily_too) {
   const std::vector<BarrierLink*> synced =
       sync_links(links, everything || cleans || installs, lazily_too);
   update_failures(links, may_retry);
-  for (BarrierLink* link : links)
-    link->publish(options_.durability != Durability::fsync || std::ranges::count(synced, link) > 0,
-                  replicator_);
+  publish(links, synced);
   if ((cleans || installs) && synced.size() == links.size()) {
     if (installs) {
       after_sync_.front()();

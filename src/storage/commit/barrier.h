@@ -142,6 +142,9 @@ class Barrier {
     bool cleaner_pauses = true;
     bool numbers_return = false;  // A removed segment's number may be used again, as on a follower.
   };
+  /// Nobody waits for the files of a deleted queue to go, so many queues share a wake-up.
+  static constexpr std::chrono::milliseconds kRemovalPatience{50};
+
   Barrier(FileSystem& files, Options options);
   ~Barrier();
 
@@ -153,8 +156,9 @@ class Barrier {
   void detach(BarrierLink& link);
   void submit(BarrierLink& link, std::unique_ptr<Submission> submission);
   /// Runs `task` on the barrier's thread, between two rounds, after all that was submitted before
-  /// it was applied. False, and nothing happens, once finish() was called.
-  bool run(Task task);
+  /// it was applied. False, and nothing happens, once finish() was called. It does
+  /// not wake the thread if that will wake by itself within `patience`.
+  bool run(Task task, std::chrono::milliseconds patience = {});
   /// Ends its thread after a last round. True if all that was ever handed over has been written.
   /// Called once, or by the destructor.
   bool finish();
@@ -237,6 +241,7 @@ class Barrier {
   void thread_main();
   void run_last_rounds();
   bool wait_for_work();
+  void publish(const std::vector<BarrierLink*>& links, const std::vector<BarrierLink*>& synced);
   void apply(BarrierLink& link, BarrierCall& call);
   void apply_and_ship(BarrierLink& link, BarrierCall& call);
   void ship_round(const std::vector<Incoming>& batch);
@@ -296,6 +301,7 @@ class Barrier {
   std::mutex mutex_;  // guards this group
   std::condition_variable wake_, round_over_;
   std::vector<Incoming> inbox_;
+  std::chrono::steady_clock::time_point wakes_at_;  // The present or last wait ends by then.
   std::vector<BarrierLink*> links_;
   bool stopping_ = false, in_round_ = false, space_check_wanted_ = false;
   bool lost_ = false;  // a shard left before all of its was written

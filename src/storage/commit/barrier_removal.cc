@@ -128,11 +128,12 @@ void Barrier::unlink_ack_log(SegmentFiles& files) {
 
 void Barrier::remove_queue(QueueId id, Task removed) {
   // If the barrier is stopping, the queue's tombstone makes the next start do it.
-  (void)run([this, id, removed = std::move(removed)]() mutable {
+  Task forget = [this, id, removed = std::move(removed)]() mutable {
     if (!journal_.enabled() && journal_.index().files().empty()) return removed();
     journal_.append({.kind = JournalKind::remove_queue, .segment = {.queue_id = id.value}});
     journal_.when_committed(std::move(removed));
-  });
+  };
+  (void)run(std::move(forget), kRemovalPatience);
 }
 
 }  // namespace tarry

@@ -14,6 +14,7 @@
 #include "storage/rocksdb/rocks_check.h"
 #include "storage/rocksdb/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
 
@@ -148,9 +149,15 @@ std::string RocksDefinitions::begin_writing() {
 }
 
 void RocksDefinitions::enqueue(PendingWrite pending) {
-  std::lock_guard lock(mutex_);
-  pending_.push_back(std::move(pending));
-  schedule();
+  {
+    std::lock_guard lock(mutex_);
+    pending_.push_back(std::move(pending));
+  }
+  // A change, its audit entry and the wait for both then share one sync.
+  when_shard_rests([self = shared_from_this()] {
+    std::lock_guard lock(self->mutex_);
+    self->schedule();
+  });
 }
 
 void RocksDefinitions::write_and_wait(DefinitionBatch batch) {
@@ -170,6 +177,7 @@ void RocksDefinitions::schedule() {
 }
 
 void RocksDefinitions::run_group() {
+  const SpareThread sends_the_answers;
   std::lock_guard writer(writer_);
   if (closed_) return;
   if (!write_group()) {

@@ -6,6 +6,7 @@
 #include <atomic>
 #include <deque>
 #include <future>
+#include <latch>
 #include <optional>
 #include <string>
 #include <thread>
@@ -13,6 +14,7 @@
 
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
@@ -234,6 +236,73 @@ TEST_F(BorrowedTurn, IsNotRepeatedSoonIfItTookLong) {
   for (int i = 0; i < 20; ++i) EXPECT_FALSE(post_once([] {}));
   clock.ns += 1'000'000'000;
   EXPECT_TRUE(in_borrowed_turn([] {}));
+}
+
+TEST_F(BorrowedTurn, ASpareThreadRunsItsOwnMailInOrderWhenItEnds) {
+  const auto deadline = std::chrono::steady_clock::now() + kPatience;
+  for (bool borrowed = false; !borrowed; std::this_thread::yield()) {
+    ASSERT_LT(std::chrono::steady_clock::now(), deadline);
+    bool first_has_run = false;
+    const auto where = std::make_shared<std::promise<std::thread::id>>();
+    auto answer = where->get_future();
+    {
+      const SpareThread spare;
+      to.shard.post([&] { first_has_run = true; });
+      to.shard.post([&, where] {
+        EXPECT_TRUE(first_has_run);
+        EXPECT_EQ(Shard::current(), &to.shard);
+        where->set_value(std::this_thread::get_id());
+      });
+    }
+    EXPECT_EQ(Shard::current(), nullptr);
+    borrowed = answer.get() == std::this_thread::get_id();
+  }
+}
+
+TEST_F(BorrowedTurn, ASpareThreadNeitherRunsNorDelaysTheMailOfOthers) {
+  const SpareThread spare;
+  to.shard.post([] {});
+  post_from_outside();
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, TheMailOfASpareThreadReachesEveryShard) {
+  // The clock stands still, so nothing but mail ends a wait.
+  for (int i = 0; i < 100; ++i) {
+    std::latch both(2);
+    {
+      const SpareThread spare;
+      for (Shard* shard : {&from.shard, &to.shard}) shard->post([&] { both.count_down(); });
+    }
+    both.wait();
+    for (Shard* shard : {&from.shard, &to.shard}) {
+      const auto passed = std::make_shared<std::promise<void>>();
+      auto answer = passed->get_future();
+      shard->post([passed] { passed->set_value(); });
+      answer.wait();
+    }
+  }
+}
+
+TEST_F(BorrowedTurn, ATaskForTheRestRunsAfterTheTurn) {
+  to.shard.post([this, ended = std::make_shared<bool>(false)] {
+    when_shard_rests([this, ended] {
+      EXPECT_TRUE(*ended);
+      done.set_value();
+    });
+    to.shard.post([ended] { *ended = true; });
+  });
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, ATaskForTheRestAlsoRunsOnAShardThatNeverRests) {
+  const std::function<void()> go_on = [&] { to.shard.post([&] { go_on(); }); };
+  to.shard.post([&] {
+    when_shard_rests([this] { done.set_value(); });
+    go_on();
+  });
+  EXPECT_TRUE(comes_true());
+  to.stop();
 }
 
 TEST(Shard, ATimerFiresWithoutAnyOtherWorkAndNotEarly) {
