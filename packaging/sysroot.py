@@ -8,13 +8,11 @@ import pins
 from pins import ROOT, TRIPLETS
 
 WORK = ROOT / "build" / "static"
-# The options of the sources that CMake builds. curl leaves the choice of certificates to OpenSSL.
+# The options of the sources that CMake builds.
 OPTIONS = {
     "fmtlib": "FMT_TEST=OFF FMT_DOC=OFF",
     "spdlog": "SPDLOG_FMT_EXTERNAL=ON SPDLOG_BUILD_EXAMPLE=OFF",
     "prometheus-cpp": "ENABLE_PULL=OFF ENABLE_PUSH=OFF ENABLE_TESTING=OFF",
-    "curl": "HTTP_ONLY=ON BUILD_CURL_EXE=OFF BUILD_TESTING=OFF ENABLE_MANUAL=OFF CURL_USE_LIBSSH2=OFF "
-            "CURL_USE_LIBPSL=OFF CURL_ZLIB=OFF CURL_CA_BUNDLE=none CURL_CA_PATH=none CURL_CA_FALLBACK=ON",
 }
 
 

@@ -10,7 +10,7 @@ set_source_files_properties(perf/main.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:R
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
 # The AMQP client is compiled again, because the rest of its module needs the storage.
 add_executable(tarrymqctl ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc)
-target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 CURL::libcurl nlohmann_json::nlohmann_json)
+target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 tarry_compile(tarrymqctl ONCE)
 

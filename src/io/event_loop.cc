@@ -38,6 +38,20 @@ Result<std::unique_ptr<EventLoop>, std::string> EventLoop::start(const char* thr
   }
 }
 
+Result<std::unique_ptr<EventLoop>, std::string> EventLoop::make() {
+  try {
+    return std::unique_ptr<EventLoop>(new EventLoop);
+  } catch (const std::exception& error) {
+    return std::string(error.what()) + "; check the limit on open files";
+  }
+}
+
+void EventLoop::run_until(const std::function<bool()>& is_done) {
+  state_->io.restart();
+  const auto guard = boost::asio::make_work_guard(state_->io);
+  while (!is_done()) state_->io.run_one();
+}
+
 void EventLoop::post(Task task) {
   boost::asio::post(state_->io, [task = std::move(task)]() mutable { task(); });
 }

@@ -12,7 +12,8 @@ constexpr char kNotHttp[] = "the answer is not HTTP; check the scheme and the po
 
 }  // namespace
 
-HttpAnswerReader::HttpAnswerReader(size_t body_bytes_max) : body_bytes_max_(body_bytes_max) {
+HttpAnswerReader::HttpAnswerReader(size_t body_bytes_max, HttpClient::OnField on_field)
+    : body_bytes_max_(body_bytes_max), on_field_(std::move(on_field)) {
   http_.body_limit(UINT64_MAX);  // A stream has no end, so read_body() sets limits.
 }
 
@@ -73,6 +74,7 @@ void HttpAnswerReader::read_field(std::string_view line) {
   const auto has = [value](const char* word) {
     return in_lower_case(value).find(word) != std::string::npos;
   };
+  if (on_field_ && status() != 0) on_field_(name, value);
   if (name == "content-length") {
     uint64_t length = 0;
     const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), length);
@@ -148,6 +150,14 @@ bool HttpAnswerReader::pass_lines(const std::function<bool(std::string_view)>& o
   }
   body.erase(0, begin);
   return true;
+}
+
+bool HttpAnswerReader::pass_bytes(const std::function<bool(std::string_view)>& on_bytes) {
+  std::string& body = http_.get().body();
+  if (status() != 200 || body.empty()) return true;
+  const bool goes_on = on_bytes(body);
+  body.clear();
+  return goes_on;
 }
 
 HttpClient::Answer HttpAnswerReader::take() {

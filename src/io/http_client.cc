@@ -20,8 +20,9 @@ void HttpClient::post(Post request) {
   request_ = std::move(request);
   may_have_sent_ = keep_alive_ = heard_ = was_stale_ = false;
   fault_.clear();
-  reader_ = std::make_unique<HttpAnswerReader>(request_.status_only ? kSmallBodyBytes
-                                                                    : request_.answer_bytes_max);
+  reader_ = std::make_unique<HttpAnswerReader>(
+      request_.status_only ? kSmallBodyBytes : request_.answer_bytes_max,
+      std::move(request_.on_field));
   if (watch_) return watch_->when(SocketWatch::Event::turn, [this] { begin_request(); });
   dialer_.emplace(loop_, server_, [this](Result<SocketStream, std::string> stream) {
     if (!stream) return finish(stream.error());
@@ -49,10 +50,11 @@ void HttpClient::begin_request() {
   if (server_.where.port == (server_.tls ? 443 : 80)) host.erase(host.rfind(':'));
   const bool to_proxy = dialer_->ends_at_proxy();
   const std::string length = "Content-Length: " + std::to_string(request_.body.size()) + "\r\n";
-  unsent_ = (request_.is_get ? "GET " : "POST ") + (to_proxy ? "http://" + host : "") +
-            request_.path + " HTTP/1.1\r\nHost: " + host + "\r\n" +
-            (request_.is_get ? "" : length) + (to_proxy ? server_.proxy->login : "") +
-            request_.headers + "\r\n";
+  const bool has_body =
+      !request_.body.empty() || request_.method == "POST" || request_.method == "PUT";
+  unsent_ = request_.method + " " + (to_proxy ? "http://" + host : "") + request_.path +
+            " HTTP/1.1\r\nHost: " + host + "\r\n" + (has_body ? length : "") +
+            (to_proxy ? server_.proxy->login : "") + request_.headers + "\r\n";
   if (request_.body.size() <= kSmallBodyBytes) unsent_ += std::exchange(request_.body, {});
   sent_bytes_ = 0;
   may_have_sent_ = writing_ = true;
@@ -65,6 +67,7 @@ void HttpClient::begin_request() {
 void HttpClient::write_request() {
   const Transfer sent = stream_.write(as_bytes(unsent_).subspan(sent_bytes_));
   sent_bytes_ += sent.bytes;
+  if (request_.on_progress && sent.bytes > 0) request_.on_progress(sent_bytes_, unsent_.size());
   if (sent_bytes_ == unsent_.size()) {
     std::string(std::exchange(request_.body, {})).swap(unsent_);
     sent_bytes_ = 0;
@@ -89,6 +92,10 @@ void HttpClient::read_answer() {
   } else if (request_.on_line && fault_.empty() && !reader_->pass_lines(request_.on_line)) {
     return give_up("the server has ended the stream");
   }
+  if (request_.on_bytes && !reader_->pass_bytes(request_.on_bytes))
+    return give_up("the body of the answer was not taken");
+  if (request_.on_progress && got.bytes > 0)
+    request_.on_progress(reader_->body_bytes(), reader_->announced_bytes());
   if (writing_ && reader_->status() != 0) answered_early_ = true;
   if (!got.end && (writing_ || (!reader_->done() && fault_.empty()))) {
     const bool more = got.bytes == room.size();

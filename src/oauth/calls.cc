@@ -41,7 +41,7 @@ void Calls::ask(const Config& config, const std::string& url, Done done, std::st
   call->done = std::move(done);
   call->deadline.set(kCallMs, [this, call] { finish(call, {"no answer within 10 s"}); });
   HttpClient::Post& request = call->unsent.emplace();
-  request.is_get = form.empty();
+  if (form.empty()) request.method = "GET";
   request.path = (parsed->path.empty() ? "/" : parsed->path) + parsed->query;
   request.headers =
       "Accept: application/json, application/jwk-set+json\r\nUser-Agent: TarryMQ\r\n" + headers;

@@ -1,9 +1,9 @@
 #include "ctl/client.h"
 
-#include <curl/curl.h>
-
 #include <algorithm>
+#include <map>
 
+#include "tarrymq/io/http_client.h"
 #include "tarrymq/io/uri.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
@@ -11,33 +11,10 @@
 namespace ctl {
 namespace {
 
-struct Receiver {
-  CURL* curl;
-  std::string& body;
-  const Client::Sink& sink;
-  bool streamed = false;
-};
-
-size_t take(char* bytes, size_t size, size_t count, void* into) {
-  auto& receiver = *static_cast<Receiver*>(into);
-  const std::string_view part(bytes, size * count);
-  long status = 0;
-  curl_easy_getinfo(receiver.curl, CURLINFO_RESPONSE_CODE, &status);
-  receiver.streamed = receiver.sink && status == 200;
-  if (receiver.streamed) return receiver.sink(part) ? part.size() : 0;
-  receiver.body += part;
-  return part.size();
-}
-
-int report(void* progress, curl_off_t down_total, curl_off_t down, curl_off_t up_total,
-           curl_off_t up) {
-  const auto& tell = *static_cast<Client::Progress*>(progress);
-  if (!tell) return 0;
-  const bool sending = up_total > 0 && up < up_total;
-  tell(static_cast<uint64_t>(sending ? up : down),
-       static_cast<uint64_t>(sending ? up_total : down_total));
-  return 0;
-}
+constexpr int64_t kConnectTimeoutMs = 10'000;
+constexpr int kDeadPeerS = 120;  // Otherwise a short gap in the network would end a long request.
+constexpr char kTrustAdvice[] =
+    ". Use --cacert FILE to trust the broker's CA, or --insecure to skip the check.";
 
 /// The broker's own words, or what there is of them.
 std::string reason_in(const Answer& answer) {
@@ -55,14 +32,39 @@ std::string url_host(const std::string& host) {
   return host.find(':') != std::string::npos && host[0] != '[' ? "[" + host + "]" : host;
 }
 
-/// What to look at when no answer came.
-std::string advice(CURLcode failure, const Target& target) {
-  if (failure == CURLE_PEER_FAILED_VERIFICATION)
-    return "Use --cacert FILE to trust the broker's CA, or --insecure to skip the check.";
-  if (failure == CURLE_SSL_CACERT_BADFILE)
-    return "Check that " + target.ca_file + " (--cacert) contains a PEM certificate.";
-  return "Check that the broker is running and that " + target.option + " names its " +
-         target.scheme + "_port.";
+[[noreturn]] void fail_to_reach(const Target& target, const std::string& why_and_advice) {
+  throw Failure{kExitUnreachable, "cannot reach the broker's HTTP API at " + target.scheme + "://" +
+                                      target.address() + ": " + why_and_advice};
+}
+
+/// Only https starts OpenSSL, which takes longer than most commands.
+tarry::DialTarget server_of(const Target& target) {
+  tarry::DialTarget server;
+  server.where = {target.host, static_cast<uint16_t>(target.port)};
+  if (target.host.starts_with('[') && target.host.ends_with(']'))
+    server.where.host = target.host.substr(1, target.host.size() - 2);
+  server.timeout_ms = kConnectTimeoutMs;
+  server.silence_s = kDeadPeerS;
+  if (target.scheme != "https") return server;
+  const std::string ca_file = target.insecure ? "" : target.ca_file;
+  auto tls = tarry::open_client_tls({"--cacert", "", "", ca_file, "", "", "", !target.insecure});
+  if (!tls) fail_to_reach(target, tls.error());
+  server.tls = std::move(*tls);
+  if (!target.insecure) server.advice.untrusted_server = kTrustAdvice;
+  return server;
+}
+
+/// Returns the header lines of every request. The audit record shows the user agent.
+std::string usual_headers(const Target& target) {
+  std::string lines = std::string("User-Agent: tarrymqctl/") + tarry::kVersion +
+                      "\r\nAccept: */*\r\nContent-Type: application/json\r\n";
+  if (!target.cluster_secret.empty()) {
+    lines += "Authorization: Bearer " + target.cluster_secret + "\r\n";
+  } else if (!target.user.empty() || has_token(target.password)) {
+    lines += "Authorization: Basic " + tarry::base64_encode(target.user + ":" + target.password) +
+             "\r\n";
+  }
+  return lines;
 }
 
 /// What a path names that is not there, in words.
@@ -127,96 +129,102 @@ void Target::read_uri(const std::string& text) {
 
 std::string Target::address() const { return url_host(host) + ":" + std::to_string(port) + prefix; }
 
-Client::Client(Target target) : target_(std::move(target)) {
-  curl_global_init(CURL_GLOBAL_DEFAULT);
-  curl_ = curl_easy_init();
-  if (curl_ == nullptr) throw Failure{kExitUnreachable, "cannot initialize the HTTP library"};
-}
+struct Client::Wire {
+  struct Outcome {
+    std::optional<tarry::Result<tarry::HttpClient::Answer, std::string>> answer;
+    bool timed_out = false, may_have_sent = false, was_stale = false;
+  };
 
-Client::~Client() {
-  curl_easy_cleanup(curl_);
-  curl_global_cleanup();
-}
+  /// For a stream, the timeout counts from the latest bytes. Otherwise it limits the whole request.
+  Outcome exchange(tarry::HttpClient::Post request, int64_t timeout_ms, const Progress& progress) {
+    std::unique_ptr<tarry::HttpClient> connection = std::move(kept);
+    if (!connection || !connection->is_reusable())
+      connection = std::make_unique<tarry::HttpClient>(*loop, server);
+    Outcome outcome;
+    int64_t deadline_ms = tarry::monotonic_ms() + timeout_ms;
+    tarry::LoopTimer timer(*loop);
+    const std::function<void()> check_time = [&] {
+      const int64_t left_ms = deadline_ms - tarry::monotonic_ms();
+      if (left_ms > 0) return timer.set(left_ms, check_time);
+      outcome.timed_out = true;
+      connection->give_up("the broker has sent nothing for too long");
+    };
+    timer.set(timeout_ms, check_time);
+    request.on_progress = [&, is_stream = bool(request.on_bytes)](uint64_t done, uint64_t total) {
+      if (is_stream) deadline_ms = tarry::monotonic_ms() + timeout_ms;
+      if (progress) progress(done, total);
+    };
+    fields.clear();
+    request.on_field = [this](const std::string& name, std::string_view value) {
+      fields.emplace(name, value);
+    };
+    request.done = [&outcome](auto answer) { outcome.answer.emplace(std::move(answer)); };
+    connection->post(std::move(request));
+    loop->run_until([&outcome] { return outcome.answer.has_value(); });
+    outcome.may_have_sent = connection->may_have_sent();
+    outcome.was_stale = connection->was_stale();
+    if (connection->keeps_alive()) kept = std::move(connection);
+    return outcome;
+  }
+
+  tarry::DialTarget server;
+  std::unique_ptr<tarry::EventLoop> loop;
+  std::unique_ptr<tarry::HttpClient> kept{};
+  std::map<std::string, std::string> fields{};  // of the last answer
+};
+
+Client::Client(Target target) : target_(std::move(target)) {}
+
+Client::~Client() = default;
 
 Answer Client::try_call(const std::string& method, const std::string& path, const std::string& body,
                         const Sink& sink) {
-  Answer answer;
-  Receiver receiver{curl_, answer.body, sink};
-  const std::string at = target_.scheme + "://" + target_.address();
-  const std::string url = at + path;
-  curl_easy_reset(curl_);
-  const auto set = [this](CURLoption option, auto value) {
-    curl_easy_setopt(curl_, option, value);
+  if (!wire_) {
+    auto loop = tarry::EventLoop::make();
+    if (!loop) fail_to_reach(target_, loop.error());
+    wire_ = std::make_unique<Wire>(Wire{server_of(target_), std::move(*loop)});
+  }
+  std::string headers = usual_headers(target_);
+  if (!next_header_.empty()) headers += std::exchange(next_header_, {}) + "\r\n";
+  bool streamed = false, taken = true;
+  const auto exchange = [&] {
+    tarry::HttpClient::Post request{target_.prefix + path, headers, body, {}, {}};
+    request.method = method;
+    request.answer_bytes_max = SIZE_MAX;
+    if (sink) {
+      request.on_bytes = [&](std::string_view bytes) {
+        streamed = true;
+        return taken = sink(bytes);
+      };
+    }
+    return wire_->exchange(std::move(request), int64_t{target_.timeout_s} * 1000, progress_);
   };
-  char trouble[CURL_ERROR_SIZE] = "";  // says more than the code of the failure
-  set(CURLOPT_ERRORBUFFER, trouble);
-  set(CURLOPT_URL, url.c_str());
-  set(CURLOPT_CUSTOMREQUEST, method.c_str());
-  if (!target_.cluster_secret.empty()) {
-    set(CURLOPT_HTTPAUTH, CURLAUTH_BEARER);
-    set(CURLOPT_XOAUTH2_BEARER, target_.cluster_secret.c_str());
-  } else if (!target_.user.empty() || has_token(target_.password)) {
-    set(CURLOPT_HTTPAUTH, CURLAUTH_BASIC);
-    set(CURLOPT_USERNAME, target_.user.c_str());
-    set(CURLOPT_PASSWORD, target_.password.c_str());
-  }
-  set(CURLOPT_WRITEFUNCTION, &take);
-  set(CURLOPT_WRITEDATA, static_cast<void*>(&receiver));
-  set(CURLOPT_CONNECTTIMEOUT, 10L);
-  if (sink) set(CURLOPT_LOW_SPEED_LIMIT, 1L);
-  set(sink ? CURLOPT_LOW_SPEED_TIME : CURLOPT_TIMEOUT, static_cast<long>(target_.timeout_s));
-  set(CURLOPT_NOPROXY, "*");  // a broker is not reached through a proxy of the web
-  set(CURLOPT_PATH_AS_IS, 1L);
-  const std::string agent = std::string("tarrymqctl/") + tarry::kVersion;
-  set(CURLOPT_USERAGENT, agent.c_str());  // The audit record shows it.
-  // libcurl repeats any request if a reused connection ends before the answer. Even a repeated
-  // DELETE could purge further messages.
+  // A server may close a kept connection just as a request sets out. A change could then not be
+  // repeated, since even a second DELETE could purge further messages.
   const bool changes = method != "GET";
-  set(CURLOPT_FRESH_CONNECT, changes ? 1L : 0L);
-  if (!target_.ca_file.empty()) set(CURLOPT_CAINFO, target_.ca_file.c_str());
-  if (target_.insecure) set(CURLOPT_SSL_VERIFYPEER, 0L), set(CURLOPT_SSL_VERIFYHOST, 0L);
-  set(CURLOPT_NOPROGRESS, 0L);
-  set(CURLOPT_XFERINFOFUNCTION, &report);
-  set(CURLOPT_XFERINFODATA, static_cast<void*>(&progress_));
-  curl_slist* headers = curl_slist_append(nullptr, "Content-Type: application/json");
-  headers = curl_slist_append(headers, "Expect:");
-  if (const std::string line = std::exchange(next_header_, {}); !line.empty())
-    headers = curl_slist_append(headers, line.c_str());
-  set(CURLOPT_HTTPHEADER, headers);
-  if (!body.empty() || method == "PUT" || method == "POST") {
-    set(CURLOPT_POSTFIELDSIZE_LARGE, static_cast<curl_off_t>(body.size()));
-    set(CURLOPT_POSTFIELDS, body.data());
-  }
-  const CURLcode done = curl_easy_perform(curl_);
-  set(CURLOPT_ERRORBUFFER, static_cast<char*>(nullptr));  // it ends with this call
-  curl_slist_free_all(headers);
-  if (done == CURLE_WRITE_ERROR) throw Failure{kExitRefused, "cannot write the output"};
-  if (done != CURLE_OK && receiver.streamed) {
-    throw Failure{kExitUnreachable,
-                  std::string("the download broke off, so the output is incomplete: ") +
-                      curl_easy_strerror(done)};
-  }
-  if (done == CURLE_OPERATION_TIMEDOUT) {
+  if (changes) wire_->kept.reset();
+  Wire::Outcome outcome = exchange();
+  if (outcome.was_stale) outcome = exchange();
+  auto& answer = *outcome.answer;
+  if (answer) return {static_cast<int>(answer->status), std::move(answer->body)};
+
+  const std::string at = target_.scheme + "://" + target_.address(), &why = answer.error();
+  if (!taken) throw Failure{kExitRefused, "cannot write the output"};
+  if (streamed)
+    throw Failure{kExitUnreachable, "the download broke off, so the output is incomplete: " + why};
+  if (outcome.timed_out) {
     throw Failure{kExitUnreachable, "no response from " + at + " within " +
                                         std::to_string(target_.timeout_s) +
                                         " s; use --timeout to wait longer"};
   }
-  if (done != CURLE_OK) {
-    const std::string why = trouble[0] != '\0' ? trouble : curl_easy_strerror(done);
-    long sent_bytes = 0;
-    curl_easy_getinfo(curl_, CURLINFO_REQUEST_SIZE, &sent_bytes);
-    if (changes && sent_bytes > 0) {
-      throw Failure{kExitUnreachable,
-                    "no answer from " + at + ": " + why +
-                        ". The request may have been carried out, so check before you repeat it."};
-    }
-    throw Failure{kExitUnreachable, "cannot reach the broker's HTTP API at " + at + ": " + why +
-                                        ". " + advice(done, target_)};
+  if (changes && outcome.may_have_sent) {
+    throw Failure{kExitUnreachable,
+                  "no answer from " + at + ": " + why +
+                      ". The request may have been carried out, so check before you repeat it."};
   }
-  long status = 0;
-  curl_easy_getinfo(curl_, CURLINFO_RESPONSE_CODE, &status);
-  answer.status = static_cast<int>(status);
-  return answer;
+  if (why.ends_with(kTrustAdvice)) fail_to_reach(target_, why);
+  fail_to_reach(target_, why + ". Check that the broker is running and that " + target_.option +
+                             " names its " + target_.scheme + "_port.");
 }
 
 void Client::fail(const std::string& method, const std::string& path, const Answer& answer) const {
@@ -290,9 +298,9 @@ Json Client::send(const std::string& method, const std::string& path, const Json
 void Client::remove(const std::string& path) { (void)call("DELETE", path); }
 
 std::string Client::last_header(const char* name) const {
-  curl_header* found = nullptr;
-  return curl_easy_header(curl_, name, 0, CURLH_HEADER, -1, &found) == CURLHE_OK ? found->value
-                                                                                 : "";
+  if (!wire_) return "";
+  const auto found = wire_->fields.find(tarry::in_lower_case(name));
+  return found == wire_->fields.end() ? "" : found->second;
 }
 
 std::string without_password(const std::string& uri) {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <nlohmann/json.hpp>
 #include <string>
 #include <string_view>
@@ -94,8 +95,10 @@ class Client {
                          const Answer& answer) const;
 
  private:
+  struct Wire;
+
   const Target target_;
-  void* curl_;
+  std::unique_ptr<Wire> wire_;  // The first call makes it.
   Progress progress_;
   std::string next_header_;
 };

@@ -24,7 +24,11 @@ inline int64_t monotonic_ms() { return monotonic_us() / 1'000; }
 class EventLoop {
  public:
   static Result<std::unique_ptr<EventLoop>, std::string> start(const char* thread_name);
+  /// Makes a loop without a thread. It belongs to the caller of run_until(), and runs only there.
+  static Result<std::unique_ptr<EventLoop>, std::string> make();
   ~EventLoop();
+
+  void run_until(const std::function<bool()>& is_done);
 
   /// Any thread may call it. After stop(), the task never runs.
   void post(Task task);

@@ -20,6 +20,8 @@ class HttpClient {
     std::string body;
     std::string first_line{}, retry_after{}, cache_control{};
   };
+  /// Gets a field of the answer's header, with its name in lower case.
+  using OnField = std::function<void(const std::string& name, std::string_view value)>;
   struct Post {
     std::string path, headers, body;  // Each header ends with CR LF.
     std::function<void(Result<Answer, std::string>)> done;
@@ -28,8 +30,14 @@ class HttpClient {
     std::function<bool(std::string_view)> on_line;
     /// The answer counts once its header has come, and may have only the start of its body.
     bool status_only = false;
-    bool is_get = false;  // It then has no body.
+    std::string method = "POST";
     size_t answer_bytes_max = size_t{8} << 20;
+    /// Does the same as `on_line`, with the bytes as they are.
+    std::function<bool(std::string_view)> on_bytes{};
+    OnField on_field{};
+    /// It follows each write and read, with the bytes so far and their total, or 0 if that is not
+    /// known. Bytes that a stream has passed on do not count.
+    std::function<void(uint64_t done, uint64_t total)> on_progress{};
   };
 
   HttpClient(EventLoop& loop, DialTarget server);
