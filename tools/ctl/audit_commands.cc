@@ -93,7 +93,7 @@ void show_audit(Session& session, const VhostFilter& vhosts, const AuditOptions&
 
 }  // namespace
 
-void add_audit_command(CLI::App& app, Session& session) {
+void add_audit_command(CommandTree& app, Session& session) {
   const Commands<AuditOptions> commands{app, session, "Status"};
   const auto& options = commands.options;
   CLI::App* audit = commands.add(
@@ -106,15 +106,20 @@ void add_audit_command(CLI::App& app, Session& session) {
                               const char* help) {
     return command->add_option(flag, options->filter[key], help)->check(not_empty());
   };
-  add_filter(audit, "--kind", "kind", "Only this kind of object, such as queue, policy or user");
-  add_filter(audit, "--by", "user", "Only what this user did");
-  add_filter(audit, "--action", "action",
-             "Only this action, such as purge, delete, redrive or pause");
-  add_filter(timeline, "--type", "type", "Only incidents, or only changes")
-      ->check(CLI::IsMember({"incident", "change"}));
-  add_filter(timeline, "--level", "level", "Only incidents that needed action, or only the others")
-      ->check(CLI::IsMember({"action", "notice"}));
-  for (CLI::App* command : {audit, timeline}) {
+  if (audit) {
+    add_filter(audit, "--kind", "kind", "Only this kind of object, such as queue, policy or user");
+    add_filter(audit, "--by", "user", "Only what this user did");
+    add_filter(audit, "--action", "action",
+               "Only this action, such as purge, delete, redrive or pause");
+  }
+  if (timeline) {
+    add_filter(timeline, "--type", "type", "Only incidents, or only changes")
+        ->check(CLI::IsMember({"incident", "change"}));
+    add_filter(timeline, "--level", "level",
+               "Only incidents that needed action, or only the others")
+        ->check(CLI::IsMember({"action", "notice"}));
+  }
+  for (CLI::App* command : without_nulls({audit, timeline})) {
     add_filter(command, "name", "name",
                "Name of a queue or another object, which need not exist any more");
     add_filter(command, "--since", "since",
@@ -124,9 +129,11 @@ void add_audit_command(CLI::App& app, Session& session) {
     command->add_option("-n,--count", options->limit, "Maximum number of entries (default 50)")
         ->check(CLI::Range(1, 1'000'000));
   }
-  add_example(*timeline, "tarrymqctl timeline --since 12h --level action");
-  audit->add_flag("--values", options->values, "Also show the old and new values");
-  add_example(*audit, "tarrymqctl audit orders --action purge --since 12h");
+  if (timeline) add_example(*timeline, "tarrymqctl timeline --since 12h --level action");
+  if (audit) {
+    audit->add_flag("--values", options->values, "Also show the old and new values");
+    add_example(*audit, "tarrymqctl audit orders --action purge --since 12h");
+  }
 }
 
 }  // namespace ctl

@@ -417,7 +417,7 @@ void show_cluster(const Session& session) {
 
 }  // namespace
 
-void add_cluster_commands(CLI::App& app, Session& session) {
+void add_cluster_commands(CommandTree& app, Session& session) {
   struct Options {
     std::function<void()> chosen;
     std::string node;
@@ -429,44 +429,48 @@ void add_cluster_commands(CLI::App& app, Session& session) {
   CLI::App* cluster = add_command(app, kClusterGroup, "cluster",
                                   "Shows and manages a cluster; cluster --help lists its commands",
                                   [options] { options->chosen(); });
-  cluster->require_subcommand(1);
-  add_example(*cluster,
-              "  $ tarrymqctl cluster status\n"
-              "  $ tarrymqctl cluster await-in-sync --nodes 3 --timeout 600\n"
-              "  $ tarrymqctl cluster status --secret-file /etc/tarrymq/cluster.secret");
-  // CLI11 runs the inner callback first, so that only chooses what runs after the check of --vhost.
-  const auto add = [cluster, o](const std::string& name, const std::string& help,
-                                std::function<void()> run) {
-    CLI::App* command = cluster->add_subcommand(name, help);
-    command->group("Commands");
-    command->callback([o, work = std::move(run)] { o->chosen = work; });
-    command->footer(
-        "--timeout limits the wait, and --secret-file reaches a node that has no leader.\n"
-        "See tarrymqctl help for these and the other global options.");
-    return command;
-  };
-  add("status", "Shows the leader, the members, which are in sync, and the state of etcd",
-      [&session] { show_cluster(session); });
-  add("hand-over", "Gives the lead to another node, and waits until that node serves clients",
-      [o, &session] { hand_over_lead(session, o->node); })
-      ->add_option("node", o->node,
-                   "The new leader; by default, a preferred node or any other that is in sync")
-      ->check(not_empty());
-  add("await-in-sync", "Waits until all members are in sync, even if the leader changes meanwhile",
-      [o, &session] { await_nodes_in_sync(session, o->nodes); })
-      ->add_option("--nodes", o->nodes, "Wait for this many nodes instead of all known members")
-      ->check(CLI::Range(1, 99));
-  add("forget", "Removes a node that is not running from the cluster",
-      [o, &session] { run_cluster_command(session, "DELETE", path("cluster/nodes", o->node)); })
-      ->add_option("node", o->node, "Name of the node")
-      ->required()
-      ->check(not_empty());
-  add("finish-upgrade", "Raises the data format once all nodes run the new version",
-      [&session] { run_cluster_command(session, "POST", path("cluster/finish-upgrade")); });
-  add("recover", "Forces a leader on a cluster that cannot elect one, which may lose messages",
-      [o, &session] { recover_from_loss(session, o->accept_loss); })
-      ->add_flag("--accept-loss", o->accept_loss,
-                 "Really do it; without this option, it only says what may be lost");
+  if (cluster) {
+    cluster->require_subcommand(1);
+    add_example(*cluster,
+                "  $ tarrymqctl cluster status\n"
+                "  $ tarrymqctl cluster await-in-sync --nodes 3 --timeout 600\n"
+                "  $ tarrymqctl cluster status --secret-file /etc/tarrymq/cluster.secret");
+    // CLI11 runs the inner callback first, so that only chooses what runs after the check of
+    // --vhost.
+    const auto add = [cluster, o](const std::string& name, const std::string& help,
+                                  std::function<void()> run) {
+      CLI::App* command = cluster->add_subcommand(name, help);
+      command->group("Commands");
+      command->callback([o, work = std::move(run)] { o->chosen = work; });
+      command->footer(
+          "--timeout limits the wait, and --secret-file reaches a node that has no leader.\n"
+          "See tarrymqctl help for these and the other global options.");
+      return command;
+    };
+    add("status", "Shows the leader, the members, which are in sync, and the state of etcd",
+        [&session] { show_cluster(session); });
+    add("hand-over", "Gives the lead to another node, and waits until that node serves clients",
+        [o, &session] { hand_over_lead(session, o->node); })
+        ->add_option("node", o->node,
+                     "The new leader; by default, a preferred node or any other that is in sync")
+        ->check(not_empty());
+    add("await-in-sync",
+        "Waits until all members are in sync, even if the leader changes meanwhile",
+        [o, &session] { await_nodes_in_sync(session, o->nodes); })
+        ->add_option("--nodes", o->nodes, "Wait for this many nodes instead of all known members")
+        ->check(CLI::Range(1, 99));
+    add("forget", "Removes a node that is not running from the cluster",
+        [o, &session] { run_cluster_command(session, "DELETE", path("cluster/nodes", o->node)); })
+        ->add_option("node", o->node, "Name of the node")
+        ->required()
+        ->check(not_empty());
+    add("finish-upgrade", "Raises the data format once all nodes run the new version",
+        [&session] { run_cluster_command(session, "POST", path("cluster/finish-upgrade")); });
+    add("recover", "Forces a leader on a cluster that cannot elect one, which may lose messages",
+        [o, &session] { recover_from_loss(session, o->accept_loss); })
+        ->add_flag("--accept-loss", o->accept_loss,
+                   "Really do it; without this option, it only says what may be lost");
+  }
   add_command(app, kClusterGroup, "cluster_status", "Is the same as cluster status",
               [&session] { show_cluster(session); });
 }

@@ -32,9 +32,10 @@ std::optional<std::string> existing_vhost(const CLI::App& app, Session& session)
   return vhost;
 }
 
-CLI::App* add_subcommand(CLI::App& app, const std::string& group, const std::string& name,
+CLI::App* add_subcommand(CommandTree& app, const std::string& group, const std::string& name,
                          const std::string& help, const std::string& about_vhost,
                          std::function<void()> run) {
+  if (!app.wants(name)) return nullptr;
   CLI::App* command = app.add_subcommand(name, help);
   command->group(group);
   command->callback(std::move(run));
@@ -152,7 +153,25 @@ std::string path_in(const VhostFilter& vhosts, std::string_view route) {
   return vhosts.name ? path(route, *vhosts.name) : path(route);
 }
 
-CLI::App* add_command(CLI::App& app, const std::string& group, const std::string& name,
+CommandTree::CommandTree(std::optional<std::vector<std::string>> words)
+    : App("Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.",
+          "tarrymqctl"),
+      words_(std::move(words)) {}
+
+bool CommandTree::wants(std::string_view name) const {
+  return !words_ || std::ranges::find(*words_, name) != words_->end();
+}
+
+void CommandTree::resolve_alias(std::string_view alias, const char* name) {
+  if (words_ && wants(alias)) words_->emplace_back(name);
+}
+
+std::vector<CLI::App*> without_nulls(std::vector<CLI::App*> commands) {
+  std::erase(commands, nullptr);
+  return commands;
+}
+
+CLI::App* add_command(CommandTree& app, const std::string& group, const std::string& name,
                       const std::string& help, std::function<void()> run) {
   return add_subcommand(
       app, group, name, help, "This command does not take --vhost.",
@@ -165,7 +184,7 @@ CLI::App* add_command(CLI::App& app, const std::string& group, const std::string
       });
 }
 
-CLI::App* add_command_in_vhost(CLI::App& app, Session& session, const std::string& group,
+CLI::App* add_command_in_vhost(CommandTree& app, Session& session, const std::string& group,
                                const std::string& name, const std::string& help,
                                std::function<void(const std::string& vhost)> run) {
   return add_subcommand(app, group, name, help,
@@ -175,7 +194,7 @@ CLI::App* add_command_in_vhost(CLI::App& app, Session& session, const std::strin
                         });
 }
 
-CLI::App* add_command_across_vhosts(CLI::App& app, Session& session, const std::string& group,
+CLI::App* add_command_across_vhosts(CommandTree& app, Session& session, const std::string& group,
                                     const std::string& name, const std::string& help,
                                     std::function<void(const VhostFilter& vhosts)> run) {
   return add_subcommand(
@@ -183,8 +202,8 @@ CLI::App* add_command_across_vhosts(CLI::App& app, Session& session, const std::
       [&app, &session, work = std::move(run)] { work(VhostFilter{existing_vhost(app, session)}); });
 }
 
-CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, const std::string& name,
-                                   const std::string& help,
+CLI::App* add_command_naming_vhost(CommandTree& app, const std::string& group,
+                                   const std::string& name, const std::string& help,
                                    std::function<void(const std::string& vhost)> run) {
   auto vhost = std::make_shared<std::string>();
   CLI::App* command = add_subcommand(
@@ -197,13 +216,14 @@ CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, cons
         }
         work(*vhost);
       });
-  command->add_option("name", *vhost)->required()->check(not_empty());
+  if (command) command->add_option("name", *vhost)->required()->check(not_empty());
   return command;
 }
 
-CLI::App* add_request(CLI::App& app, Session& session, const char* group, const char* name,
+CLI::App* add_request(CommandTree& app, Session& session, const char* group, const char* name,
                       const char* help, const std::string& request,
                       const std::vector<RequestArgument>& arguments) {
+  if (!app.wants(name)) return nullptr;
   auto values = std::make_shared<std::vector<std::string>>(arguments.size());
   const auto run = [=, &session](const std::string& vhost) {
     const std::string method = request.substr(0, request.find(' '));

@@ -66,31 +66,49 @@ bool has_vhost(Client& client, const std::string& vhost);
 /// Returns the path of a route that covers all vhosts or one.
 std::string path_in(const VhostFilter& vhosts, std::string_view route);
 
+/// The program with its commands. To build all of them takes several times as long as to run one,
+/// so it has only those that a word of the command line names.
+class CommandTree : public CLI::App {
+ public:
+  /// Without `words`, it wants every command.
+  explicit CommandTree(std::optional<std::vector<std::string>> words);
+
+  bool wants(std::string_view name) const;
+  /// Makes it want the command `name` if it wants `alias`. Call it before the command is added.
+  void resolve_alias(std::string_view alias, const char* name);
+
+ private:
+  std::optional<std::vector<std::string>> words_;
+};
+
+std::vector<CLI::App*> without_nulls(std::vector<CLI::App*> commands);
+
 // Each command is added by one of the next four functions, which decides what --vhost means for it.
 // A command either refuses the option or receives its value as a parameter, and the compiler
 // rejects a parameter that is not used. `run` throws Failure and prints its results to stdout.
+// They return null for a command that the tree does not want.
 
 /// Adds a command that concerns the whole broker and refuses --vhost.
-CLI::App* add_command(CLI::App& app, const std::string& group, const std::string& name,
+CLI::App* add_command(CommandTree& app, const std::string& group, const std::string& name,
                       const std::string& help, std::function<void()> run);
 /// Adds a command that acts on --vhost, which is "/" by default.
-CLI::App* add_command_in_vhost(CLI::App& app, Session& session, const std::string& group,
+CLI::App* add_command_in_vhost(CommandTree& app, Session& session, const std::string& group,
                                const std::string& name, const std::string& help,
                                std::function<void(const std::string& vhost)> run);
 /// Adds a command that covers all vhosts unless --vhost narrows it to one.
-CLI::App* add_command_across_vhosts(CLI::App& app, Session& session, const std::string& group,
+CLI::App* add_command_across_vhosts(CommandTree& app, Session& session, const std::string& group,
                                     const std::string& name, const std::string& help,
                                     std::function<void(const VhostFilter& vhosts)> run);
 /// Adds a command whose argument is the name of a vhost. It refuses a --vhost that differs.
-CLI::App* add_command_naming_vhost(CLI::App& app, const std::string& group, const std::string& name,
-                                   const std::string& help,
+CLI::App* add_command_naming_vhost(CommandTree& app, const std::string& group,
+                                   const std::string& name, const std::string& help,
                                    std::function<void(const std::string& vhost)> run);
 
 /// Adds the commands of one group, which share their options. The parameters of `run` choose
 /// among the functions above.
 template <class Options>
 struct Commands {
-  CLI::App& app;
+  CommandTree& app;
   Session& session;
   const char* group;
   std::shared_ptr<Options> options = std::make_shared<Options>();
@@ -119,7 +137,7 @@ struct RequestArgument {
 };
 /// Adds a command that only sends a request such as "DELETE policies/{vhost}/{name}". It acts on
 /// --vhost if the route has {vhost}.
-CLI::App* add_request(CLI::App& app, Session& session, const char* group, const char* name,
+CLI::App* add_request(CommandTree& app, Session& session, const char* group, const char* name,
                       const char* help, const std::string& request,
                       const std::vector<RequestArgument>& arguments);
 
@@ -186,35 +204,35 @@ void set_limits(Session& session, const std::string& at, const std::string& limi
 /// Returns words such as "import 3 definitions (queues: 3)", or "" if there are none.
 std::string import_plan(const Json& definitions, const std::optional<std::string>& vhost);
 
-void add_status_commands(CLI::App& app, Session& session);
-void add_audit_command(CLI::App& app, Session& session);
-void add_list_commands(CLI::App& app, Session& session);
-void add_user_commands(CLI::App& app, Session& session);
-void add_oauth_command(CLI::App& app, Session& session);
-void add_vhost_commands(CLI::App& app, Session& session);
-void add_policy_commands(CLI::App& app, Session& session);
-void add_link_commands(CLI::App& app, Session& session);
-void add_schedule_commands(CLI::App& app, Session& session);
-void add_definition_commands(CLI::App& app, Session& session);
-void add_config_commands(CLI::App& app, Session& session);
-void add_queue_commands(CLI::App& app, Session& session);
-void add_connection_commands(CLI::App& app, Session& session);
-void add_retry_commands(CLI::App& app, Session& session);
-void add_retry_rule_commands(CLI::App& app, Session& session);
-void add_flow_commands(CLI::App& app, Session& session);
-void add_alert_commands(CLI::App& app, Session& session);
-void add_live_commands(CLI::App& app, Session& session);
-void add_message_commands(CLI::App& app, Session& session);
-void add_import_command(CLI::App& app, Session& session);
-void add_action_commands(CLI::App& app, Session& session);
-void add_redrive_commands(CLI::App& app, Session& session);
-void add_stream_commands(CLI::App& app, Session& session);
-void add_migrate_commands(CLI::App& app, Session& session);
-void add_move_command(CLI::App& app, Session& session);
-void add_process_commands(CLI::App& app, Session& session);
-void add_cluster_commands(CLI::App& app, Session& session);
-void add_completion_command(CLI::App& app);
-void add_help_command(CLI::App& app);
+void add_status_commands(CommandTree& app, Session& session);
+void add_audit_command(CommandTree& app, Session& session);
+void add_list_commands(CommandTree& app, Session& session);
+void add_user_commands(CommandTree& app, Session& session);
+void add_oauth_command(CommandTree& app, Session& session);
+void add_vhost_commands(CommandTree& app, Session& session);
+void add_policy_commands(CommandTree& app, Session& session);
+void add_link_commands(CommandTree& app, Session& session);
+void add_schedule_commands(CommandTree& app, Session& session);
+void add_definition_commands(CommandTree& app, Session& session);
+void add_config_commands(CommandTree& app, Session& session);
+void add_queue_commands(CommandTree& app, Session& session);
+void add_connection_commands(CommandTree& app, Session& session);
+void add_retry_commands(CommandTree& app, Session& session);
+void add_retry_rule_commands(CommandTree& app, Session& session);
+void add_flow_commands(CommandTree& app, Session& session);
+void add_alert_commands(CommandTree& app, Session& session);
+void add_live_commands(CommandTree& app, Session& session);
+void add_message_commands(CommandTree& app, Session& session);
+void add_import_command(CommandTree& app, Session& session);
+void add_action_commands(CommandTree& app, Session& session);
+void add_redrive_commands(CommandTree& app, Session& session);
+void add_stream_commands(CommandTree& app, Session& session);
+void add_migrate_commands(CommandTree& app, Session& session);
+void add_move_command(CommandTree& app, Session& session);
+void add_process_commands(CommandTree& app, Session& session);
+void add_cluster_commands(CommandTree& app, Session& session);
+void add_completion_command(CommandTree& app);
+void add_help_command(CommandTree& app);
 /// Returns the tasks that people search for with these words, each with the recommended command and
 /// its page of the manual, or "" if there is none. Empty words select all tasks.
 std::string describe_tasks(std::string_view words);

@@ -140,7 +140,7 @@ std::string fish_script(const CLI::App& app) {
 
 }  // namespace
 
-void add_completion_command(CLI::App& app) {
+void add_completion_command(CommandTree& app) {
   auto shell = std::make_shared<std::string>();
   CLI::App* command = add_command(
       app, "Help", "completion",
@@ -150,6 +150,7 @@ void add_completion_command(CLI::App& app) {
                       : *shell == "zsh" ? zsh_script(app)
                                         : fish_script(app));
       });
+  if (!command) return;
   command->add_option("shell", *shell)->required()->check(one_of({"bash", "zsh", "fish"}));
 }
 

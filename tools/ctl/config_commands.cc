@@ -28,12 +28,13 @@ void print_converted_config(const Session& session, const std::vector<std::strin
 
 }  // namespace
 
-void add_config_commands(CLI::App& app, Session& session) {
+void add_config_commands(CommandTree& app, Session& session) {
   auto files = std::make_shared<std::vector<std::string>>();
   CLI::App* convert = add_command(app, "Definitions", "convert_config",
                                   "Prints a rabbitmq.conf or lavinmq.ini as TarryMQ's settings, "
                                   "and names each key that has no equal",
                                   [files, &session] { print_converted_config(session, *files); });
+  if (!convert) return;
   convert
       ->add_option("file", *files,
                    "The file, or - for standard input; a later file overrides an earlier one")

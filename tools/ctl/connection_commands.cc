@@ -70,18 +70,22 @@ void close_connection(Session& session, const VhostFilter& vhosts, const Connect
 
 }  // namespace
 
-void add_connection_commands(CLI::App& app, Session& session) {
+void add_connection_commands(CommandTree& app, Session& session) {
   const Commands<ConnectionOptions> commands{app, session, "Connections"};
   const auto& o = commands.options;
   CLI::App* close = commands.add("close_connection", "Closes one connection", close_connection);
-  add_required(*close, "name", o->name, "Connection name, as list_connections shows it");
-  add_defaulted(*close, "reason", o->reason, "Reason that is sent to the client");
+  if (close) {
+    add_required(*close, "name", o->name, "Connection name, as list_connections shows it");
+    add_defaulted(*close, "reason", o->reason, "Reason that is sent to the client");
+  }
   CLI::App* all = commands.add("close_all_connections",
                                "Closes all connections, or those of a user or of --vhost",
                                close_all_connections);
-  add_defaulted(*all, "reason", o->reason, "Reason that is sent to the clients");
-  all->add_option("--of-user", o->user, "Close only the connections of this user")
-      ->check(not_empty());
+  if (all) {
+    add_defaulted(*all, "reason", o->reason, "Reason that is sent to the clients");
+    all->add_option("--of-user", o->user, "Close only the connections of this user")
+        ->check(not_empty());
+  }
 }
 
 }  // namespace ctl

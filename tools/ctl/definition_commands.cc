@@ -218,28 +218,33 @@ std::string import_plan(const Json& definitions, const std::optional<std::string
          (vhost ? " into vhost '" + *vhost + "'" : "");
 }
 
-void add_definition_commands(CLI::App& app, Session& session) {
+void add_definition_commands(CommandTree& app, Session& session) {
   const Commands<DefinitionOptions> commands{app, session, "Definitions"};
   const auto& o = commands.options;
   CLI::App* out = commands.add(
       "export_definitions",
       "Writes users, vhosts, queues, policies, retry rules and all other definitions to a file",
       export_definitions);
-  add_required(*out, "file", o->file,
-               "File to write, which gets mode 0600, or - for standard output");
+  if (out) {
+    add_required(*out, "file", o->file,
+                 "File to write, which gets mode 0600, or - for standard output");
+  }
   CLI::App* in = commands.add(
       "import_definitions",
       "Imports a TarryMQ, RabbitMQ or LavinMQ definitions file; it replaces existing users, "
       "permissions, policies and retry rules, but not queues or exchanges",
       import_definitions);
-  add_required(*in, "file", o->file, "File to read, or - for standard input");
-  add_owner_option(*in, session);
-  in->add_flag("--dry-run", o->dry_run,
-               "Show what would be created and changed, and which queues can lose messages, and "
-               "import nothing");
-  in->add_flag("--strict", o->strict,
-               "Exit with status 1 if anything was skipped or changed; the rest is still imported. "
-               "With --dry-run, also if a queue can lose messages");
+  if (in) {
+    add_required(*in, "file", o->file, "File to read, or - for standard input");
+    add_owner_option(*in, session);
+    in->add_flag("--dry-run", o->dry_run,
+                 "Show what would be created and changed, and which queues can lose messages, and "
+                 "import nothing");
+    in->add_flag(
+        "--strict", o->strict,
+        "Exit with status 1 if anything was skipped or changed; the rest is still imported. "
+        "With --dry-run, also if a queue can lose messages");
+  }
 }
 
 }  // namespace ctl

@@ -138,7 +138,7 @@ void purge_group(Session& session, const FlowCall& call) {
 
 }  // namespace
 
-void add_flow_commands(CLI::App& app, Session& session) {
+void add_flow_commands(CommandTree& app, Session& session) {
   auto o = std::make_shared<FlowCall>();
   using Run = void (*)(Session&, const FlowCall&);
   const auto add = [&](const char* name, const char* help, Run run) {
@@ -147,20 +147,22 @@ void add_flow_commands(CLI::App& app, Session& session) {
                                                o->vhost = vhost;
                                                run(session, *o);
                                              });
-    add_required(*command, "queue", o->queue)->check(not_empty());
+    if (command) add_required(*command, "queue", o->queue)->check(not_empty());
     return command;
   };
   const auto add_for_group = [&](const char* name, const char* help, Run run) {
     CLI::App* command = add(name, help, run);
-    add_required(*command, "key", o->key, "Key of the group")->check(not_empty());
+    if (command) add_required(*command, "key", o->key, "Key of the group")->check(not_empty());
     return command;
   };
 
   add("flow", "Shows the flow settings of a queue with their sources, and why it holds messages",
       show_flow);
   CLI::App* set = add("flow_set", "Replaces the flow override of a queue", set_flow);
-  add_setting_options(*set, tarry::kFlowRows, o->body);
-  add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
+  if (set) {
+    add_setting_options(*set, tarry::kFlowRows, o->body);
+    add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");
+  }
   add("flow_clear", "Removes the flow override, so that the arguments and the retry rule apply",
       [](Session& s, const FlowCall& call) {
         change_settings(s, "DELETE", call.at("/flow"), Json());
@@ -178,8 +180,10 @@ void add_flow_commands(CLI::App& app, Session& session) {
             s.client().send("PUT", call.at("/pause"), call.body);
             s.say("paused; workers keep the jobs that they already have");
           });
-  add_field(*pause, "--note", o->body, "note", "Tell other operators why the queue is paused");
-  add_field(*pause, "--for", o->body, "duration", "End the pause after this time, such as 30m");
+  if (pause) {
+    add_field(*pause, "--note", o->body, "note", "Tell other operators why the queue is paused");
+    add_field(*pause, "--for", o->body, "duration", "End the pause after this time, such as 30m");
+  }
   add("resume_queue", "Ends the pause of a queue", [](Session& s, const FlowCall& call) {
     s.client().call("PUT", call.at("/resume"));
     s.say("resumed");
@@ -189,18 +193,20 @@ void add_flow_commands(CLI::App& app, Session& session) {
 
   CLI::App* list =
       add("list_groups", "Lists the groups of a queue that have the most messages", list_groups);
-  add_defaulted(*list, "-n,--count", o->count, "Maximum number of groups")
-      ->check(CLI::Range(1, 1000));
-  list->add_option("--state", o->state, "List only the groups in this state")
-      ->check(one_of(
-          {"paused", "halted", "breaker", "retrying", "planned", "busy", "rate", "ready", "idle"}));
+  if (list) {
+    add_defaulted(*list, "-n,--count", o->count, "Maximum number of groups")
+        ->check(CLI::Range(1, 1000));
+    list->add_option("--state", o->state, "List only the groups in this state")
+        ->check(one_of({"paused", "halted", "breaker", "retrying", "planned", "busy", "rate",
+                        "ready", "idle"}));
+  }
   add_for_group("group", "Shows one group of a queue", [](Session& s, const FlowCall& call) {
     print_object(s.client().get(call.group_at()), s.format());
   });
   CLI::App* group = add_for_group(
       "group_set", "Gives one group its own limit, rate or pause, and replaces those it had",
       set_group);
-  add_setting_options(*group, tarry::kExceptionRows, o->body);
+  if (group) add_setting_options(*group, tarry::kExceptionRows, o->body);
   add_for_group("group_clear", "Removes one group's own limit, rate and pause",
                 [](Session& s, const FlowCall& call) { s.client().remove(call.group_at()); });
   add_for_group("purge_group", "Removes the ready, waiting and planned messages of one group",

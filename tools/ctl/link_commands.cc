@@ -83,7 +83,7 @@ Json text_or_file(const std::string& given) {
 }
 
 /// Adds a command that sets a parameter of `component`. Its options add their keys to `value`.
-CLI::App* add_defining_command(CLI::App& app, Session& session, const char* command_name,
+CLI::App* add_defining_command(CommandTree& app, Session& session, const char* command_name,
                                const char* help, const char* component,
                                std::span<const LinkKey> keys, const std::shared_ptr<Json>& value) {
   auto name = std::make_shared<std::string>();
@@ -95,6 +95,7 @@ CLI::App* add_defining_command(CLI::App& app, Session& session, const char* comm
         if (const std::string mode = value->value("ack-mode", "on-confirm"); mode != "on-confirm")
           session.say("With --ack-mode " + mode + ", the link may lose messages.");
       });
+  if (!command) return nullptr;
   add_required(*command, "name", *name)->check(not_empty());
   for (const LinkKey& key : keys) {
     const std::string flag = std::string("--") + key.name;
@@ -140,20 +141,23 @@ void resume_links(Session& session, const VhostFilter& vhosts) {
 
 }  // namespace
 
-void add_link_commands(CLI::App& app, Session& session) {
+void add_link_commands(CommandTree& app, Session& session) {
   const auto add_action = [&](const char* name, const char* help, const char* request) {
-    add_request(app, session, kLinkGroup, name, help, request, {{"name"}})
-        ->get_option("name")
-        ->check(not_empty());
+    if (CLI::App* command = add_request(app, session, kLinkGroup, name, help, request, {{"name"}}))
+      command->get_option("name")->check(not_empty());
   };
   const auto shovel = std::make_shared<Json>(Json{{"src-uri", "amqp://"}, {"dest-uri", "amqp://"}});
-  add_example(
-      *add_defining_command(app, session, "add_shovel",
-                            "Adds or replaces a shovel, which moves messages to a broker or a URL",
-                            "shovel", kShovelKeys, shovel),
-      "tarrymqctl add_shovel drain --src-uri amqp://kim:secret@old --src-queue a --dest-queue a\n"
-      "tarrymqctl add_shovel hook --src-queue orders --dest-uri https://example.org/orders \\\n"
-      "    --dest-http-secret @secret.txt");
+  CLI::App* define =
+      add_defining_command(app, session, "add_shovel",
+                           "Adds or replaces a shovel, which moves messages to a broker or a URL",
+                           "shovel", kShovelKeys, shovel);
+  if (define) {
+    add_example(
+        *define,
+        "tarrymqctl add_shovel drain --src-uri amqp://kim:secret@old --src-queue a --dest-queue a\n"
+        "tarrymqctl add_shovel hook --src-queue orders --dest-uri https://example.org/orders \\\n"
+        "    --dest-http-secret @secret.txt");
+  }
   add_action("delete_shovel", "Deletes a shovel", "DELETE parameters/shovel/{vhost}/{name}");
   add_action("restart_shovel", "Makes a shovel connect again at once",
              "DELETE shovels/vhost/{vhost}/{name}/restart");
@@ -170,15 +174,17 @@ void add_link_commands(CLI::App& app, Session& session) {
       app, session, "add_federation_upstream",
       "Adds or replaces a broker from which the queues that a policy names fetch messages",
       "federation-upstream", kUpstreamKeys, upstream);
-  add->add_option_function<std::string>(
-         "upstream_uri",
-         [upstream](const std::string& uri) { (*upstream)["uri"] = text_or_file(uri); },
-         "Address of that broker, or @FILE")
-      ->required();
-  add_example(
-      *add,
-      "tarrymqctl add_federation_upstream old amqp://kim:secret@old\n"
-      "tarrymqctl set_policy move '' '{\"federation-upstream\": \"old\"}' --apply-to queues");
+  if (add) {
+    add->add_option_function<std::string>(
+           "upstream_uri",
+           [upstream](const std::string& uri) { (*upstream)["uri"] = text_or_file(uri); },
+           "Address of that broker, or @FILE")
+        ->required();
+    add_example(
+        *add,
+        "tarrymqctl add_federation_upstream old amqp://kim:secret@old\n"
+        "tarrymqctl set_policy move '' '{\"federation-upstream\": \"old\"}' --apply-to queues");
+  }
   add_action("delete_federation_upstream", "Deletes an upstream and its links",
              "DELETE parameters/federation-upstream/{vhost}/{name}");
   const Commands<std::string> commands{app, session, kLinkGroup};
@@ -186,7 +192,7 @@ void add_link_commands(CLI::App& app, Session& session) {
       commands.add("restart_federation_link",
                    "Makes the link with this id, or the links of this queue, connect again at once",
                    restart_federation_links);
-  add_required(*restart, "name", *commands.options)->check(not_empty());
+  if (restart) add_required(*restart, "name", *commands.options)->check(not_empty());
 }
 
 }  // namespace ctl

@@ -272,7 +272,7 @@ void list(Session& session, const List& what, const ListOptions& options, const 
   session.print_list(std::move(rows), columns);
 }
 
-CLI::App* add_list_command(CLI::App& app, Session& session, const List& what,
+CLI::App* add_list_command(CommandTree& app, Session& session, const List& what,
                            const std::shared_ptr<ListOptions>& options) {
   const auto list_all = [&session, &what, options](const VhostFilter& vhosts) {
     list(session, what, *options, path(what.base), vhosts);
@@ -295,8 +295,10 @@ void list_user_permissions(Session& session, const VhostFilter& vhosts, const st
 
 }  // namespace
 
-void add_list_commands(CLI::App& app, Session& session) {
+void add_list_commands(CommandTree& app, Session& session) {
   for (const List& what : kLists) {
+    if (what.alias != nullptr) app.resolve_alias(what.alias, what.name);
+    if (!app.wants(what.name)) continue;
     auto options = std::make_shared<ListOptions>();
     CLI::App* command = add_list_command(app, session, what, options);
     if (what.alias != nullptr) command->alias(what.alias);
@@ -319,6 +321,7 @@ void add_list_commands(CLI::App& app, Session& session) {
   CLI::App* of_user =
       commands.add("list_user_permissions",
                    "Lists the permissions of one user in each virtual host", list_user_permissions);
+  if (!of_user) return;
   add_required(*of_user, "user", *commands.options, "User name");
 }
 

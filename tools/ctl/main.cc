@@ -71,6 +71,38 @@ void add_options(CLI::App& app, ctl::Session& session) {
       ->capture_default_str();
 }
 
+void add_commands(ctl::CommandTree& app, ctl::Session& session) {
+  ctl::add_status_commands(app, session);
+  ctl::add_audit_command(app, session);
+  ctl::add_live_commands(app, session);
+  ctl::add_message_commands(app, session);
+  ctl::add_import_command(app, session);
+  ctl::add_action_commands(app, session);
+  ctl::add_list_commands(app, session);
+  ctl::add_queue_commands(app, session);
+  ctl::add_retry_commands(app, session);
+  ctl::add_retry_rule_commands(app, session);
+  ctl::add_flow_commands(app, session);
+  ctl::add_alert_commands(app, session);
+  ctl::add_redrive_commands(app, session);
+  ctl::add_stream_commands(app, session);
+  ctl::add_migrate_commands(app, session);
+  ctl::add_process_commands(app, session);
+  ctl::add_cluster_commands(app, session);
+  ctl::add_connection_commands(app, session);
+  ctl::add_user_commands(app, session);
+  ctl::add_oauth_command(app, session);
+  ctl::add_vhost_commands(app, session);
+  ctl::add_policy_commands(app, session);
+  ctl::add_link_commands(app, session);
+  ctl::add_schedule_commands(app, session);
+  ctl::add_definition_commands(app, session);
+  ctl::add_move_command(app, session);
+  ctl::add_config_commands(app, session);
+  ctl::add_completion_command(app);
+  ctl::add_help_command(app);
+}
+
 /// The URI first, then what the other options say over it.
 ctl::Target target_at(const CLI::App& app, const ctl::Target& said, const std::string& uri) {
   ctl::Target target;
@@ -223,6 +255,13 @@ std::string unknown_command(const CLI::App& app, const std::string& word) {
               : "did you mean '" + nearest + "'?");
 }
 
+std::string unknown_command(const std::string& word) {
+  ctl::CommandTree all(std::nullopt);
+  ctl::Session unused;
+  add_commands(all, unused);
+  return unknown_command(all, word);
+}
+
 /// Names the unknown command, or an unknown option that resembles a known one. Otherwise it returns
 /// "", and CLI11's own message applies.
 std::string misspelling(const CLI::App& app) {
@@ -237,10 +276,12 @@ std::string misspelling(const CLI::App& app) {
   std::vector<std::string> names;
   for (const CLI::Option* option : options)
     names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
-  const CLI::App& group = chosen.empty() ? app : *chosen.front();
-  const bool lacks_command = !ctl::commands_of(group).empty() && group.get_subcommands().empty();
+  const CLI::App* group = chosen.empty() ? nullptr : chosen.front();
+  const bool lacks_command =
+      !group || (!ctl::commands_of(*group).empty() && group->get_subcommands().empty());
   for (const std::string& word : app.remaining()) {
-    if (lacks_command && !word.starts_with('-')) return unknown_command(group, word);
+    if (lacks_command && !word.starts_with('-'))
+      return group ? unknown_command(*group, word) : unknown_command(word);
     if (!word.starts_with("--")) continue;
     const std::string name = word.substr(0, word.find('='));
     const std::string nearest = ctl::nearest_name(name.substr(2), names);
@@ -275,8 +316,9 @@ int report_failure(const ctl::Failure& failure) {
 
 int main(int argc, char** argv) {
   const std::vector<std::string> words = tarry::take_arguments(argc, argv);
-  CLI::App app("Manages a TarryMQ broker, or another broker that has RabbitMQ's HTTP API.",
-               "tarrymqctl");
+  const bool lists_commands = std::ranges::any_of(
+      words, [](const std::string& word) { return word == "help" || word == "completion"; });
+  ctl::CommandTree app(lists_commands ? std::nullopt : std::optional(words));
   app.set_version_flag("--version", std::string("tarrymqctl ") + tarry::kBuild);
   app.require_subcommand(1);
   app.fallthrough();  // options may stand behind the command, too
@@ -287,35 +329,7 @@ int main(int argc, char** argv) {
   // Callbacks run within parse(), after all options are known; the first thing that happens then is
   // this.
   app.parse_complete_callback([&] { resolve_target(app, session); });
-  ctl::add_status_commands(app, session);
-  ctl::add_audit_command(app, session);
-  ctl::add_live_commands(app, session);
-  ctl::add_message_commands(app, session);
-  ctl::add_import_command(app, session);
-  ctl::add_action_commands(app, session);
-  ctl::add_list_commands(app, session);
-  ctl::add_queue_commands(app, session);
-  ctl::add_retry_commands(app, session);
-  ctl::add_retry_rule_commands(app, session);
-  ctl::add_flow_commands(app, session);
-  ctl::add_alert_commands(app, session);
-  ctl::add_redrive_commands(app, session);
-  ctl::add_stream_commands(app, session);
-  ctl::add_migrate_commands(app, session);
-  ctl::add_process_commands(app, session);
-  ctl::add_cluster_commands(app, session);
-  ctl::add_connection_commands(app, session);
-  ctl::add_user_commands(app, session);
-  ctl::add_oauth_command(app, session);
-  ctl::add_vhost_commands(app, session);
-  ctl::add_policy_commands(app, session);
-  ctl::add_link_commands(app, session);
-  ctl::add_schedule_commands(app, session);
-  ctl::add_definition_commands(app, session);
-  ctl::add_move_command(app, session);
-  ctl::add_config_commands(app, session);
-  ctl::add_completion_command(app);
-  ctl::add_help_command(app);
+  add_commands(app, session);
   refuse_empty_numbers(app);
   try {
     app.parse(arguments_to_parse(app, words));

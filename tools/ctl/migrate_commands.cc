@@ -298,12 +298,13 @@ void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
 
 }  // namespace
 
-void add_migrate_commands(CLI::App& app, Session& session) {
+void add_migrate_commands(CommandTree& app, Session& session) {
   auto o = std::make_shared<MigrateOptions>();
   CLI::App* command = add_command_in_vhost(
       app, session, kRetryGroup, "migrate_waiting",
       "Moves messages from wait queues on any AMQP broker into the retries of a queue",
       [=, &session](const std::string& vhost) { migrate(session, vhost, *o); });
+  if (!command) return;
   add_required(*command, "queue", o->into, "Target queue on this broker; it must have retries");
   command
       ->add_option("--wait-queue", o->wait_queues,

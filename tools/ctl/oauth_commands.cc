@@ -108,13 +108,15 @@ std::string with_owner(Session& session, const std::string& at) {
   return with_query(at, {{"owner", session.owner}});
 }
 
-void add_oauth_command(CLI::App& app, Session& session) {
+void add_oauth_command(CommandTree& app, Session& session) {
   const Commands<std::string> commands{app, session, "Users and permissions"};
-  commands
-      .add("check_oauth",
-           "Names the first thing that is wrong with the OAuth provider or a token, or says what "
-           "the token allows",
-           check_oauth)
+  CLI::App* command = commands.add(
+      "check_oauth",
+      "Names the first thing that is wrong with the OAuth provider or a token, or says what "
+      "the token allows",
+      check_oauth);
+  if (!command) return;
+  command
       ->add_option("--token", *commands.options,
                    "File with an access token or the provider's answer, or - for standard input")
       ->type_name("FILE")

@@ -58,7 +58,7 @@ void change_policy(Session& session, const char* method, const std::string& at, 
   std::cout << "this was a dry run, and nothing was changed\n";
 }
 
-void add_policies(CLI::App& app, Session& session, bool is_operator) {
+void add_policies(CommandTree& app, Session& session, bool is_operator) {
   auto o = std::make_shared<PolicyOptions>();
   const char* base = is_operator ? "operator-policies" : "policies";
   if (is_operator) o->apply_to = "queues";
@@ -75,31 +75,33 @@ void add_policies(CLI::App& app, Session& session, bool is_operator) {
         change_policy(session, "PUT", path(base, vhost, o->name), body, o->dry_run);
         if (!o->dry_run) say_keys_without_effect(session, path(base, vhost, o->name));
       });
-  add_required(*set, "name", o->name);
-  add_required(*set, "pattern", o->pattern, "Regular expression that names must match");
-  add_required(*set, "definition", o->definition,
-               "JSON object, such as '{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'");
-  add_defaulted(*set, "--priority", o->priority,
-                "If several policies match, the one with the highest priority applies");
-  add_defaulted(*set, "--apply-to", o->apply_to,
-                is_operator
-                    ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
-                    : "Kind of object to match: all, queues, exchanges, classic_queues, "
-                      "quorum_queues or streams");
+  if (set) {
+    add_required(*set, "name", o->name);
+    add_required(*set, "pattern", o->pattern, "Regular expression that names must match");
+    add_required(*set, "definition", o->definition,
+                 "JSON object, such as '{\"max-length\": 1000, \"overflow\": \"reject-publish\"}'");
+    add_defaulted(*set, "--priority", o->priority,
+                  "If several policies match, the one with the highest priority applies");
+    add_defaulted(*set, "--apply-to", o->apply_to,
+                  is_operator
+                      ? "Kind of queue to match: queues, classic_queues, quorum_queues or streams"
+                      : "Kind of object to match: all, queues, exchanges, classic_queues, "
+                        "quorum_queues or streams");
+  }
   CLI::App* clear = add_command_in_vhost(
       app, session, kPolicyGroup, is_operator ? "clear_operator_policy" : "clear_policy",
       is_operator ? "Removes an operator policy" : "Removes a policy",
       [=, &session](const std::string& vhost) {
         change_policy(session, "DELETE", path(base, vhost, o->name), Json(), o->dry_run);
       });
-  add_required(*clear, "name", o->name);
-  for (CLI::App* command : {set, clear})
+  if (clear) add_required(*clear, "name", o->name);
+  for (CLI::App* command : without_nulls({set, clear}))
     command->add_flag("--dry-run", o->dry_run, "Say how queues would change, and change nothing");
 }
 
 }  // namespace
 
-void add_policy_commands(CLI::App& app, Session& session) {
+void add_policy_commands(CommandTree& app, Session& session) {
   add_policies(app, session, false);
   add_policies(app, session, true);
   const RequestArgument value{"value", "JSON value or plain text", parameter_value};
@@ -107,7 +109,7 @@ void add_policy_commands(CLI::App& app, Session& session) {
       add_request(app, session, kPolicyGroup, "set_parameter",
                   "Sets a runtime parameter of a component in --vhost",
                   "PUT parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}, value});
-  add_owner_option(*set, session);
+  if (set) add_owner_option(*set, session);
   add_request(app, session, kPolicyGroup, "clear_parameter", "Removes a runtime parameter",
               "DELETE parameters/{component}/{vhost}/{name}", {{"component"}, {"name"}});
   add_request(app, session, kPolicyGroup, "set_global_parameter", "Sets a global parameter",

@@ -113,17 +113,19 @@ Json look_at_job(Session& session, const std::string& job, const std::string& pa
   }
 }
 
-void add_process_commands(CLI::App& app, Session& session) {
+void add_process_commands(CommandTree& app, Session& session) {
   const Commands<ProcessOptions> commands{app, session, kProcessGroup};
   const auto& o = commands.options;
   CLI::App* save = commands.add("backup",
                                 "Copies the data of the running broker, with every confirmed "
                                 "persistent message, to a new data directory",
                                 backup);
-  add_required(*save, "directory", o->directory,
-               "Absolute path on the machine of the broker; it must not exist yet");
-  save->add_flag("--no-wait", o->no_wait,
-                 "Start the backup and return; backup_status shows its progress");
+  if (save) {
+    add_required(*save, "directory", o->directory,
+                 "Absolute path on the machine of the broker; it must not exist yet");
+    save->add_flag("--no-wait", o->no_wait,
+                   "Start the backup and return; backup_status shows its progress");
+  }
   add_command(app, kProcessGroup, "backup_status",
               "Shows the progress or result of the last backup",
               [&session] { print_object(session.client().get("/api/backup"), session.format()); });
@@ -132,12 +134,14 @@ void add_process_commands(CLI::App& app, Session& session) {
                    "Refuses new AMQP clients until a restart, waits for the others to "
                    "leave, then closes the rest (320)",
                    drain);
-  add_defaulted(*leave, "--timeout", o->timeout_s,
-                "How long to wait for clients to disconnect before they are closed, in seconds "
-                "or such as 5m")
-      ->transform(duration_in(1000, 0, 86400));
-  leave->add_flag("--no-wait", o->no_wait,
-                  "Start the drain and return; drain_status shows its progress");
+  if (leave) {
+    add_defaulted(*leave, "--timeout", o->timeout_s,
+                  "How long to wait for clients to disconnect before they are closed, in seconds "
+                  "or such as 5m")
+        ->transform(duration_in(1000, 0, 86400));
+    leave->add_flag("--no-wait", o->no_wait,
+                    "Start the drain and return; drain_status shows its progress");
+  }
   add_command(app, kProcessGroup, "drain_status", "Shows the progress of the drain",
               [&session] { print_object(session.client().get("/api/drain"), session.format()); });
 }

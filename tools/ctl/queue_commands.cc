@@ -153,26 +153,32 @@ void declare_queue(Session& session, const std::string& vhost, const QueueOption
 void add_queue_management(const QueueCommands& commands, QueueOptions& o) {
   CLI::App* declare =
       commands.add("declare_queue", "Declares a queue, which is durable by default", declare_queue);
-  add_required(*declare, "name", o.name);
-  add_defaulted(*declare, "--arguments", o.arguments,
-                "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'");
-  declare->add_option("--type", o.type, "Queue type (x-queue-type)")
-      ->check(one_of({"classic", "quorum", "stream"}));
-  declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
-  declare->add_flag("--auto-delete", o.auto_delete,
-                    "Delete the queue when its last consumer leaves");
+  if (declare) {
+    add_required(*declare, "name", o.name);
+    add_defaulted(*declare, "--arguments", o.arguments,
+                  "JSON object, such as '{\"x-delayed-retry-min\": 500, \"x-delivery-limit\": 5}'");
+    declare->add_option("--type", o.type, "Queue type (x-queue-type)")
+        ->check(one_of({"classic", "quorum", "stream"}));
+    declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
+    declare->add_flag("--auto-delete", o.auto_delete,
+                      "Delete the queue when its last consumer leaves");
+  }
   CLI::App* remove =
       commands.add("delete_queue", "Deletes queues; the trash keeps the jobs of those with retries",
                    delete_queues);
-  remove->add_option("names", o.names)->required();
-  remove->add_flag("--if-unused", o.if_unused, "Delete a queue only if it has no consumers");
-  remove->add_flag("--if-empty", o.if_empty, "Delete a queue only if it has no messages");
-  remove->add_flag("--erase", o.erase, "Erase its messages and its trash for good");
+  if (remove) {
+    remove->add_option("names", o.names)->required();
+    remove->add_flag("--if-unused", o.if_unused, "Delete a queue only if it has no consumers");
+    remove->add_flag("--if-empty", o.if_empty, "Delete a queue only if it has no messages");
+    remove->add_flag("--erase", o.erase, "Erase its messages and its trash for good");
+  }
   CLI::App* purge = commands.add(
       "purge_queue", "Removes the messages of queues, including those that wait for a retry",
       purge_queues);
-  purge->add_option("names", o.names)->required();
-  purge->add_flag("--erase", o.erase, "Erase the messages for good, instead of using the trash");
+  if (purge) {
+    purge->add_option("names", o.names)->required();
+    purge->add_flag("--erase", o.erase, "Erase the messages for good, instead of using the trash");
+  }
 }
 
 /// Only a delayed exchange has messages at stake, which a queue of its own holds.
@@ -204,17 +210,22 @@ void delete_exchange(Session& session, const std::string& vhost, const QueueOpti
 void add_exchange_management(const QueueCommands& commands, QueueOptions& o) {
   CLI::App* declare = commands.add(
       "declare_exchange", "Declares an exchange, which is durable by default", declare_exchange);
-  add_required(*declare, "type", o.type, "Exchange type, such as direct, fanout, topic or headers");
-  add_required(*declare, "name", o.name);
-  add_defaulted(*declare, "--arguments", o.arguments, "Exchange arguments as a JSON object");
-  declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
-  declare->add_flag("--auto-delete", o.auto_delete,
-                    "Delete the exchange when its last binding is removed");
-  declare->add_flag("--internal", o.internal, "Do not let clients publish to the exchange");
+  if (declare) {
+    add_required(*declare, "type", o.type,
+                 "Exchange type, such as direct, fanout, topic or headers");
+    add_required(*declare, "name", o.name);
+    add_defaulted(*declare, "--arguments", o.arguments, "Exchange arguments as a JSON object");
+    declare->add_flag("--transient", o.transient, "Do not keep it across a broker restart");
+    declare->add_flag("--auto-delete", o.auto_delete,
+                      "Delete the exchange when its last binding is removed");
+    declare->add_flag("--internal", o.internal, "Do not let clients publish to the exchange");
+  }
   CLI::App* remove =
       commands.add("delete_exchange", "Deletes an exchange and its bindings", delete_exchange);
-  add_required(*remove, "name", o.name);
-  remove->add_flag("--if-unused", o.if_unused, "Delete the exchange only if it has no bindings");
+  if (remove) {
+    add_required(*remove, "name", o.name);
+    remove->add_flag("--if-unused", o.if_unused, "Delete the exchange only if it has no bindings");
+  }
 }
 
 std::string binding_path(const std::string& vhost, const QueueOptions& o) {
@@ -250,10 +261,12 @@ void add_binding_management(const QueueCommands& commands, QueueOptions& o) {
         ->check(one_of({"queue", "exchange"}));
   };
   CLI::App* bind = commands.add("bind", "Binds a queue or an exchange to an exchange", add_binding);
-  options(bind);
-  bind->add_option("--arguments", o.arguments,
-                   "JSON object, such as '{\"x-match\": \"all\", ...}' for a headers exchange");
-  options(commands.add("unbind", "Removes a binding", unbind));
+  if (bind) {
+    options(bind);
+    bind->add_option("--arguments", o.arguments,
+                     "JSON object, such as '{\"x-match\": \"all\", ...}' for a headers exchange");
+  }
+  if (CLI::App* remove = commands.add("unbind", "Removes a binding", unbind)) options(remove);
 }
 
 void publish(Session& session, const std::string& vhost, const QueueOptions& o) {
@@ -292,26 +305,30 @@ void get(Session& session, const std::string& vhost, const QueueOptions& o) {
 void add_messages(const QueueCommands& commands, QueueOptions& o) {
   CLI::App* send =
       commands.add("publish", "Publishes one message, which is persistent by default", publish);
-  add_required(*send, "key", o.key, "Routing key; for the default exchange, the name of a queue");
-  add_required(*send, "payload", o.payload, "Message body, or - to read it from standard input");
-  send->add_option("--exchange", o.exchange,
-                   "Exchange to publish to instead of the default exchange");
-  send->add_option("--properties", o.properties,
-                   "JSON object, such as '{\"message_id\": \"a1\", \"headers\": {\"k\": 1}}'");
+  if (send) {
+    add_required(*send, "key", o.key, "Routing key; for the default exchange, the name of a queue");
+    add_required(*send, "payload", o.payload, "Message body, or - to read it from standard input");
+    send->add_option("--exchange", o.exchange,
+                     "Exchange to publish to instead of the default exchange");
+    send->add_option("--properties", o.properties,
+                     "JSON object, such as '{\"message_id\": \"a1\", \"headers\": {\"k\": 1}}'");
+  }
   CLI::App* take =
       commands.add("get", "Shows messages of a queue; by default they stay in the queue", get);
-  add_required(*take, "queue", o.name);
-  add_defaulted(*take, "-n,--count", o.count, "Maximum number of messages");
-  add_defaulted(
-      *take, "--mode", o.mode,
-      "peek leaves the messages in the queue, take removes them, reject rejects them with "
-      "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
-      ->check(one_of({"peek", "take", "reject", "dead-letter"}));
+  if (take) {
+    add_required(*take, "queue", o.name);
+    add_defaulted(*take, "-n,--count", o.count, "Maximum number of messages");
+    add_defaulted(
+        *take, "--mode", o.mode,
+        "peek leaves the messages in the queue, take removes them, reject rejects them with "
+        "requeue (so a retry delay applies), and dead-letter rejects them without requeue")
+        ->check(one_of({"peek", "take", "reject", "dead-letter"}));
+  }
 }
 
 }  // namespace
 
-void add_queue_commands(CLI::App& app, Session& session) {
+void add_queue_commands(CommandTree& app, Session& session) {
   const QueueCommands commands{app, session, "Queues and exchanges"};
   add_queue_management(commands, *commands.options);
   add_exchange_management(commands, *commands.options);

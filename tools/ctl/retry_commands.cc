@@ -175,7 +175,7 @@ void show_preview(Session& session, const ScheduleOptions& o) {
   print_schedule(answer);
 }
 
-void add_schedules(CLI::App& app, Session& session) {
+void add_schedules(CommandTree& app, Session& session) {
   const Commands<ScheduleOptions> commands{app, session, kRetryGroup};
   const auto& o = commands.options;
   CLI::App* show = commands.add(
@@ -193,13 +193,16 @@ void add_schedules(CLI::App& app, Session& session) {
   CLI::App* all = commands.add("queue_settings",
                                "Shows every setting of a queue with its source, such as a policy",
                                show_settings);
-  for (CLI::App* command : {show, set, clear, all}) add_required(*command, "queue", o->queue);
-  add_setting_options(*set, tarry::kRetryRows, o->settings);
-  o->dead_letters.add_to(*set);
+  for (CLI::App* command : without_nulls({show, set, clear, all}))
+    add_required(*command, "queue", o->queue);
+  if (set) {
+    add_setting_options(*set, tarry::kRetryRows, o->settings);
+    o->dead_letters.add_to(*set);
+  }
   CLI::App* preview =
       commands.add("retry_preview", "Shows the delays that the given retry settings would produce",
                    show_preview);
-  add_setting_options(*preview, tarry::kRetryRows, o->settings);
+  if (preview) add_setting_options(*preview, tarry::kRetryRows, o->settings);
 }
 
 struct DelayedOptions {
@@ -291,21 +294,25 @@ void act_on_delayed(Session& session, const std::string& vhost, const DelayedOpt
   }
 }
 
-void add_delayed(CLI::App& app, Session& session) {
+void add_delayed(CommandTree& app, Session& session) {
   const Commands<DelayedOptions> commands{app, session, kRetryGroup};
   const auto& o = commands.options;
   CLI::App* list = commands.add(
       "list_delayed", "Lists the waiting messages and planned jobs of a queue, ordered by due time",
       list_delayed);
-  add_required(*list, "queue", o->queue);
-  add_defaulted(*list, "-n,--count", o->count, "Maximum number of messages")
-      ->check(CLI::Range(1, 10000));
+  if (list) {
+    add_required(*list, "queue", o->queue);
+    add_defaulted(*list, "-n,--count", o->count, "Maximum number of messages")
+        ->check(CLI::Range(1, 10000));
+  }
   CLI::App* show = commands.add(
       "delayed_show", "Shows one waiting message with its payload and last error", show_delayed);
-  add_required(*show, "queue", o->queue);
-  show->add_option("id", o->ids, "An id from list_delayed or list_messages")
-      ->required()
-      ->expected(1);
+  if (show) {
+    add_required(*show, "queue", o->queue);
+    show->add_option("id", o->ids, "An id from list_delayed or list_messages")
+        ->required()
+        ->expected(1);
+  }
   for (const auto& [name, action, help] :
        {std::tuple{"delayed_redeliver", "redeliver",
                    "Makes waiting messages ready for delivery now"},
@@ -318,6 +325,7 @@ void add_delayed(CLI::App& app, Session& session) {
                                plain_ids(session, o->ids).get_to(o->ids);
                                act_on_delayed(session, vhost, *o);
                              });
+    if (!act) continue;
     add_required(*act, "queue", o->queue);
     act->add_option("ids", o->ids, "Ids from list_delayed or list_messages")->check(not_empty());
     act->add_option("--filter", o->filter,
@@ -333,7 +341,7 @@ void add_delayed(CLI::App& app, Session& session) {
 
 }  // namespace
 
-void add_retry_commands(CLI::App& app, Session& session) {
+void add_retry_commands(CommandTree& app, Session& session) {
   add_schedules(app, session);
   add_delayed(app, session);
 }

@@ -212,10 +212,12 @@ void add_except_option(CLI::App& command, std::vector<std::string>& names) {
 
 void add_protect_command(const Commands<RuleOptions>& commands) {
   RuleOptions& o = *commands.options;
-  CLI::App& command = *commands.add("protect",
-                                    "Protects queues against failures, outages and crashes "
-                                    "with one retry rule; a second call changes only what it names",
-                                    protect_queues);
+  CLI::App* protect = commands.add("protect",
+                                   "Protects queues against failures, outages and crashes "
+                                   "with one retry rule; a second call changes only what it names",
+                                   protect_queues);
+  if (!protect) return;
+  CLI::App& command = *protect;
   add_required(command, "pattern", o.pattern, "Regular expression that queue names must match")
       ->check(not_empty());
   const auto add = [&](const char* flag, const char* key, const char* help) {
@@ -245,7 +247,7 @@ void add_protect_command(const Commands<RuleOptions>& commands) {
 
 }  // namespace
 
-void add_retry_rule_commands(CLI::App& app, Session& session) {
+void add_retry_rule_commands(CommandTree& app, Session& session) {
   add_protect_command({app, session, kRetryGroup});
   const Commands<RuleOptions> commands{app, session, kRetryGroup};
   const auto& o = commands.options;
@@ -260,28 +262,32 @@ void add_retry_rule_commands(CLI::App& app, Session& session) {
       "Removes a retry rule, but not its dead-letter queue; waiting messages still come "
       "back at their due time",
       clear_retry_rule);
-  for (CLI::App* command : {show, set, clear})
+  for (CLI::App* command : without_nulls({show, set, clear}))
     add_required(*command, "name", o->name, "Name of the rule")->check(not_empty());
 
-  clear->add_flag("--dry-run", o->dry_run,
-                  "Say which settings queues would lose, and remove nothing");
-  add_required(*set, "pattern", o->pattern, "Regular expression that queue names must match");
-  set->add_option("--apply-to", o->apply_to,
-                  "queues (the default), work_queues, classic_queues or quorum_queues");
-  add_except_option(*set, o->except);
-  add_setting_options(*set, tarry::kRetryRows, o->settings);
-  add_setting_options(*set, tarry::kFlowRows, o->settings);
-  add_defaulted(*set, "--priority", o->priority,
-                "If several rules match, the one with the highest priority applies");
-  o->dead_letters.add_to(*set);
-  set->add_flag("--dry-run", o->dry_run,
-                "Name the queues that the rule would cover or skip, without setting it");
-  add_example(
-      *set,
-      "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dry-run\n"
-      "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dead-letter-queue failed\n"
-      "  tarrymqctl retry_rule_set shop '^orders' --delays 1s,1m,1h --group-by header:order "
-      "--group-order keep");
+  if (clear) {
+    clear->add_flag("--dry-run", o->dry_run,
+                    "Say which settings queues would lose, and remove nothing");
+  }
+  if (set) {
+    add_required(*set, "pattern", o->pattern, "Regular expression that queue names must match");
+    set->add_option("--apply-to", o->apply_to,
+                    "queues (the default), work_queues, classic_queues or quorum_queues");
+    add_except_option(*set, o->except);
+    add_setting_options(*set, tarry::kRetryRows, o->settings);
+    add_setting_options(*set, tarry::kFlowRows, o->settings);
+    add_defaulted(*set, "--priority", o->priority,
+                  "If several rules match, the one with the highest priority applies");
+    o->dead_letters.add_to(*set);
+    set->add_flag("--dry-run", o->dry_run,
+                  "Name the queues that the rule would cover or skip, without setting it");
+    add_example(
+        *set,
+        "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dry-run\n"
+        "  tarrymqctl retry_rule_set shop '^orders' --min 30s --max 1h --dead-letter-queue failed\n"
+        "  tarrymqctl retry_rule_set shop '^orders' --delays 1s,1m,1h --group-by header:order "
+        "--group-order keep");
+  }
 }
 
 }  // namespace ctl

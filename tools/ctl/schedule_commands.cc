@@ -78,7 +78,7 @@ void preview_turns(Session& session, const CronOptions& options) {
 
 }  // namespace
 
-void add_schedule_commands(CLI::App& app, Session& session) {
+void add_schedule_commands(CommandTree& app, Session& session) {
   const Commands<CronOptions> commands{app, session, "Cron jobs (schedules)"};
   CronOptions& options = *commands.options;
   Json& fields = options.fields;
@@ -96,31 +96,36 @@ void add_schedule_commands(CLI::App& app, Session& session) {
   CLI::App* run = commands.add("schedule_run", "Publishes a cron job's message now", run_schedule);
   CLI::App* preview =
       commands.add("schedule_preview", "Lists the next runs of a cron line", preview_turns);
-  for (CLI::App* command : {show, set, run})
+  for (CLI::App* command : without_nulls({show, set, run}))
     add_required(*command, "name", options.name)->check(not_empty());
-  for (CLI::App* command : {set, preview}) {
+  for (CLI::App* command : without_nulls({set, preview})) {
     add_field(*command, "cron", fields, "cron", "A cron line in quotes, or a word such as @daily")
         ->required();
     add_field(*command, "--time-zone", fields, "time_zone", "Such as Europe/Berlin (default UTC)");
   }
-  CLI::Option* queue = add_field(*set, "--queue", fields, "routing_key", "Queue to publish to");
-  add_field(*set, "--exchange", fields, "exchange", "Exchange to publish to")->excludes(queue);
-  add_field(*set, "--routing-key", fields, "routing_key", "Key for --exchange")->excludes(queue);
-  CLI::Option* payload = set->add_option("--payload", options.payload, "The message's body");
-  set->add_option("--payload-file", options.payload_file,
-                  "A file with the body, or - for the input")
-      ->check(not_empty())
-      ->excludes(payload);
-  set->add_option("--properties", options.properties, "The message's properties, as a JSON object");
-  add_field(*set, "--late-max", fields, "late_max", "Leave out a run that is later, such as 10m");
-  add_field(*set, "--id-header", fields, "id_header",
-            "A header that gets the id of each run, such as id for Celery");
-  add_owner_option(*set, session);
-  add_example(
-      *set,
-      "tarrymqctl schedule_set nightly '30 2 * * *' --time-zone Europe/Berlin --queue reports");
-  add_field(*preview, "--after", fields, "after", "Begin after this time (default now)");
-  add_field(*preview, "--count", fields, "count", "Number of runs (default 5)");
+  if (set) {
+    CLI::Option* queue = add_field(*set, "--queue", fields, "routing_key", "Queue to publish to");
+    add_field(*set, "--exchange", fields, "exchange", "Exchange to publish to")->excludes(queue);
+    add_field(*set, "--routing-key", fields, "routing_key", "Key for --exchange")->excludes(queue);
+    CLI::Option* payload = set->add_option("--payload", options.payload, "The message's body");
+    set->add_option("--payload-file", options.payload_file,
+                    "A file with the body, or - for the input")
+        ->check(not_empty())
+        ->excludes(payload);
+    set->add_option("--properties", options.properties,
+                    "The message's properties, as a JSON object");
+    add_field(*set, "--late-max", fields, "late_max", "Leave out a run that is later, such as 10m");
+    add_field(*set, "--id-header", fields, "id_header",
+              "A header that gets the id of each run, such as id for Celery");
+    add_owner_option(*set, session);
+    add_example(
+        *set,
+        "tarrymqctl schedule_set nightly '30 2 * * *' --time-zone Europe/Berlin --queue reports");
+  }
+  if (preview) {
+    add_field(*preview, "--after", fields, "after", "Begin after this time (default now)");
+    add_field(*preview, "--count", fields, "count", "Number of runs (default 5)");
+  }
 }
 
 }  // namespace ctl

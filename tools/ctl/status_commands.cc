@@ -197,34 +197,39 @@ void ping_broker(Session& session, const StatusOptions& o) {
 
 }  // namespace
 
-void add_status_commands(CLI::App& app, Session& session) {
+void add_status_commands(CommandTree& app, Session& session) {
   add_command(
       app, kStatusGroup, "status",
       "Shows the version, uptime, listeners, object and message counts, memory and disk space",
       [&session] { status(session); });
   const Commands<StatusOptions> commands{app, session, kStatusGroup};
   const auto& o = commands.options;
-  commands.add("ping", "Checks that the broker responds", ping_broker)
-      ->add_flag("--no-login", o->no_login,
-                 "Send no credentials, and count an HTTP 401 response as success");
+  if (CLI::App* ping = commands.add("ping", "Checks that the broker responds", ping_broker)) {
+    ping->add_flag("--no-login", o->no_login,
+                   "Send no credentials, and count an HTTP 401 response as success");
+  }
   CLI::App* check = add_command(
       app, kStatusGroup, "check",
       "Runs a health check; exits with 0 if it passes, or prints the reason and exits with 1",
       [o, &session] { health_check(session, "/api/health/checks/" + route_of_check(*o)); });
-  add_required(*check, "what", o->what,
-               "Check to run; port takes a port number, retries takes a duration, and "
-               "quorum passes if the cluster can go on without this node")
-      ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
-  check
-      ->add_option("argument", o->argument,
-                   "For port, the port that must have a listener. For retries, how late a due "
-                   "message may be, in ms or such as 30s (default 1m)")
-      ->transform(duration_in(1));
+  if (check) {
+    add_required(*check, "what", o->what,
+                 "Check to run; port takes a port number, retries takes a duration, and "
+                 "quorum passes if the cluster can go on without this node")
+        ->check(one_of({"alive", "ready", "alarms", "port", "retries", "quorum"}));
+    check
+        ->add_option("argument", o->argument,
+                     "For port, the port that must have a listener. For retries, how late a due "
+                     "message may be, in ms or such as 30s (default 1m)")
+        ->transform(duration_in(1));
+  }
   CLI::App* tail = commands.add("log_tail", "Shows the last lines of the broker log", log_tail);
-  add_defaulted(*tail, "-n,--lines", o->count, "Number of lines")->check(CLI::Range(1, 10000));
-  tail->add_option("--level", o->level, "Show only lines of this level or a more severe one")
-      ->check(one_of({"trace", "debug", "info", "warning", "error"}));
-  tail->add_flag("--follow", o->follow, "Keep printing new lines until interrupted");
+  if (tail) {
+    add_defaulted(*tail, "-n,--lines", o->count, "Number of lines")->check(CLI::Range(1, 10000));
+    tail->add_option("--level", o->level, "Show only lines of this level or a more severe one")
+        ->check(one_of({"trace", "debug", "info", "warning", "error"}));
+    tail->add_flag("--follow", o->follow, "Keep printing new lines until interrupted");
+  }
 }
 
 }  // namespace ctl

@@ -37,24 +37,26 @@ void move_reader(Session& session, const std::string& at, const StreamOptions& o
 
 }  // namespace
 
-void add_stream_commands(CLI::App& app, Session& session) {
+void add_stream_commands(CommandTree& app, Session& session) {
   auto o = std::make_shared<StreamOptions>();
   const auto add = [&](const char* name, const char* help,
                        std::function<void(const std::string& at, const std::string& vhost)> run) {
     CLI::App* command = add_command_in_vhost(
         app, session, kStreamGroup, name, help,
         [o, run](const std::string& vhost) { run(path("queues", vhost, o->stream), vhost); });
-    add_required(*command, "stream", o->stream);
+    if (command) add_required(*command, "stream", o->stream);
     return command;
   };
   using Text = const std::string&;
   CLI::App* read = add("read_stream", "Shows messages of a stream, which keeps them",
                        [o, &session](Text at, Text) { read_stream(session, at, *o); });
-  add_defaulted(*read, "--from", o->point, kPointHelp);
-  add_defaulted(*read, "-n,--count", o->count, "Maximum number of messages")
-      ->check(CLI::Range(1, 10'000));
-  add_stored_filter_options(*read, o->filter);
-  add_example(*read, "  tarrymqctl read_stream events --from 2h --routing-key order.paid -n 100");
+  if (read) {
+    add_defaulted(*read, "--from", o->point, kPointHelp);
+    add_defaulted(*read, "-n,--count", o->count, "Maximum number of messages")
+        ->check(CLI::Range(1, 10'000));
+    add_stored_filter_options(*read, o->filter);
+    add_example(*read, "  tarrymqctl read_stream events --from 2h --routing-key order.paid -n 100");
+  }
   add("list_readers", "Lists the named readers and fed queues of a stream, with their lag",
       [&session](Text at, Text) {
         session.print_list(session.client().get(at + "/readers"),
@@ -62,16 +64,18 @@ void add_stream_commands(CLI::App& app, Session& session) {
       });
   CLI::App* move = add("move_reader", "Sets where a named reader or a fed queue continues",
                        [o, &session](Text at, Text) { move_reader(session, at, *o); });
-  add_required(*move, "reader", o->reader, "The consumer tag; the reader is created if it is new")
-      ->check(not_empty());
-  add_required(*move, "to", o->point, kPointHelp);
-  move->add_flag("--fed-queue", o->is_queue, "The reader is a queue with x-stream-source");
+  if (move) {
+    add_required(*move, "reader", o->reader, "The consumer tag; the reader is created if it is new")
+        ->check(not_empty());
+    add_required(*move, "to", o->point, kPointHelp);
+    move->add_flag("--fed-queue", o->is_queue, "The reader is a queue with x-stream-source");
+  }
   CLI::App* forget =
       add("forget_reader", "Forgets the place of a named reader that is not connected",
           [o, &session](Text at, Text) {
             session.client().remove(at + "/reader?name=" + encode(o->reader));
           });
-  add_required(*forget, "reader", o->reader)->check(not_empty());
+  if (forget) add_required(*forget, "reader", o->reader)->check(not_empty());
   CLI::App* trim =
       add("trim_stream", "Erases the whole segments before a point, but never the newest",
           [o, &session](Text at, Text vhost) {
@@ -82,7 +86,7 @@ void add_stream_commands(CLI::App& app, Session& session) {
             print_object(session.client().send("POST", at + "/trim", {{"before", o->point}}),
                          session.format());
           });
-  add_required(*trim, "before", o->point, kPointHelp);
+  if (trim) add_required(*trim, "before", o->point, kPointHelp);
 }
 
 }  // namespace ctl

@@ -113,13 +113,13 @@ void add_user_management(const Commands<UserOptions>& commands) {
   CLI::App* hash =
       commands.add("hash_password", "Prints a salted password hash for use in a definitions file",
                    hash_password);
-  for (CLI::App* command : {add, remove, change, clear, tags, check})
+  for (CLI::App* command : without_nulls({add, remove, change, clear, tags, check}))
     add_required(*command, "name", o.name);
-  for (CLI::App* command : {add, change, check, hash})
+  for (CLI::App* command : without_nulls({add, change, check, hash}))
     command->add_option("password", o.password,
                         "Password; if omitted, it is read from standard input");
-  add->add_option("--tags", o.tags, kTagsHelp)->delimiter(',');
-  tags->add_option("tags", o.tags, kTagsHelp);
+  if (add) add->add_option("--tags", o.tags, kTagsHelp)->delimiter(',');
+  if (tags) tags->add_option("tags", o.tags, kTagsHelp);
 }
 
 }  // namespace
@@ -130,7 +130,7 @@ void set_limits(Session& session, const std::string& at, const std::string& limi
     session.client().send("PUT", at + "/" + encode(name), {{"value", value}});
 }
 
-void add_user_commands(CLI::App& app, Session& session) {
+void add_user_commands(CommandTree& app, Session& session) {
   const Commands<UserOptions> commands{app, session, kUserGroup};
   const auto& o = commands.options;
   add_user_management(commands);
@@ -158,17 +158,21 @@ void add_user_commands(CLI::App& app, Session& session) {
   CLI::App* clear =
       commands.add("clear_topic_permissions", "Removes the topic permissions of a user in --vhost",
                    clear_topic_permissions);
-  add_required(*clear, "user", o->name);
-  clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange")
-      ->check(not_empty());
+  if (clear) {
+    add_required(*clear, "user", o->name);
+    clear->add_option("exchange", o->exchange, "Remove only the permissions for this exchange")
+        ->check(not_empty());
+  }
   CLI::App* limits =
       commands.add("set_user_limits", "Sets connection and channel limits for a user",
                    [](Session& s, const UserOptions& given) {
                      set_limits(s, path("user-limits", given.name), given.limits);
                    });
-  add_required(*limits, "user", o->name);
-  add_required(*limits, "limits", o->limits,
-               "JSON object, such as '{\"max-connections\": 10, \"max-channels\": 50}'");
+  if (limits) {
+    add_required(*limits, "user", o->name);
+    add_required(*limits, "limits", o->limits,
+                 "JSON object, such as '{\"max-connections\": 10, \"max-channels\": 50}'");
+  }
   add_request(app, session, kUserGroup, "clear_user_limits", "Removes one limit of a user",
               "DELETE user-limits/{user}/{limit}",
               {{"user"}, {"limit", "max-connections or max-channels"}});

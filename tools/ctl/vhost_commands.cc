@@ -16,7 +16,7 @@ void delete_vhost(Session& session, const std::string& vhost) {
 
 }  // namespace
 
-void add_vhost_commands(CLI::App& app, Session& session) {
+void add_vhost_commands(CommandTree& app, Session& session) {
   constexpr const char* kGroup = "Virtual hosts";
   struct Options {
     std::string description, queue_type, limits;
@@ -32,11 +32,13 @@ void add_vhost_commands(CLI::App& app, Session& session) {
         if (!o->tags.empty()) body["tags"] = o->tags;
         session.client().send("PUT", path("vhosts", vhost), body);
       });
-  add->add_option("--description", o->description, "Description of the vhost");
-  add->add_option("--tags", o->tags, "Tags, separated by commas")->delimiter(',');
-  add->add_option("--default-queue-type", o->queue_type,
-                  "Type of queues that are declared without x-queue-type")
-      ->check(one_of({"classic", "quorum"}));
+  if (add) {
+    add->add_option("--description", o->description, "Description of the vhost");
+    add->add_option("--tags", o->tags, "Tags, separated by commas")->delimiter(',');
+    add->add_option("--default-queue-type", o->queue_type,
+                    "Type of queues that are declared without x-queue-type")
+        ->check(one_of({"classic", "quorum"}));
+  }
   add_command_naming_vhost(app, kGroup, "delete_vhost",
                            "Deletes a vhost with ALL its queues and messages",
                            [&session](const std::string& vhost) { delete_vhost(session, vhost); });
@@ -54,8 +56,10 @@ void add_vhost_commands(CLI::App& app, Session& session) {
       [=, &session](const std::string& vhost) {
         set_limits(session, path("vhost-limits", vhost), o->limits);
       });
-  add_required(*limits, "limits", o->limits,
-               "JSON object, such as '{\"max-connections\": 100, \"max-queues\": 50}'");
+  if (limits) {
+    add_required(*limits, "limits", o->limits,
+                 "JSON object, such as '{\"max-connections\": 100, \"max-queues\": 50}'");
+  }
   add_command_in_vhost(
       app, session, kGroup, "clear_vhost_limits", "Removes all limits of --vhost",
       [&session](const std::string& vhost) {

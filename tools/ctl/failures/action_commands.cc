@@ -248,7 +248,7 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
 
 }  // namespace
 
-void add_action_commands(CLI::App& app, Session& session) {
+void add_action_commands(CommandTree& app, Session& session) {
   auto o = std::make_shared<ActionOptions>();
   const auto add = [&](const Action& action) {
     CLI::App* command =
@@ -257,6 +257,7 @@ void add_action_commands(CLI::App& app, Session& session) {
                                plain_ids(session, o->ids).get_to(o->ids);
                                act(session, vhost, action, *o);
                              });
+    if (!command) return command;
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
     if (!is(action, kEraseAction))
       command->add_flag("--all", o->all,
@@ -266,16 +267,17 @@ void add_action_commands(CLI::App& app, Session& session) {
     add_example(*command, std::string("  tarrymqctl ") + action.command + " " + action.example);
     return command;
   };
-  add_retry_options(*add(kRetryAction), *o);
-  add_field(*add(kPostponeAction), "--for", o->body, "delay",
-            "No retry comes before this time has passed, such as 30m")
-      ->required()
-      ->check(with_unit());
+  if (CLI::App* retry = add(kRetryAction)) add_retry_options(*retry, *o);
+  if (CLI::App* postpone = add(kPostponeAction)) {
+    add_field(*postpone, "--for", o->body, "delay",
+              "No retry comes before this time has passed, such as 30m")
+        ->required()
+        ->check(with_unit());
+  }
   add(kDeadLetterAction);
   add(kDropAction);
-  add(kEraseAction)
-      ->get_option("--state")
-      ->description("Repeat it for several; the default is any");
+  if (CLI::App* erase = add(kEraseAction))
+    erase->get_option("--state")->description("Repeat it for several; the default is any");
 }
 
 }  // namespace ctl

@@ -78,12 +78,13 @@ void run_alerts(Session& session, const std::string& vhost, const AlertCall& cal
 
 }  // namespace
 
-void add_alert_commands(CLI::App& app, Session& session) {
+void add_alert_commands(CommandTree& app, Session& session) {
   const auto call = std::make_shared<AlertCall>();
   CLI::App* command = add_command_in_vhost(
       app, session, kFailureGroup, "alerts",
       "Shows what is usual for a queue, states the wait that it may have, or mutes it",
       [call, &session](const std::string& vhost) { run_alerts(session, vhost, *call); });
+  if (!command) return;
   add_required(*command, "queue", call->name)->check(not_empty());
   command
       ->add_option("--max-wait", call->max_wait,

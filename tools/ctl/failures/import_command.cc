@@ -81,13 +81,14 @@ void import_messages(Session& session, const VhostFilter& vhost, const ImportOpt
 
 }  // namespace
 
-void add_import_command(CLI::App& app, Session& session) {
+void add_import_command(CommandTree& app, Session& session) {
   const Commands<ImportOptions> commands{app, session, kFailureGroup};
   const auto& o = commands.options;
   CLI::App* command = commands.add(
       "import_messages",
       "Brings exported messages back into their queues, with their states, counts and due times",
       import_messages);
+  if (!command) return;
   add_required(*command, "file", o->file, "What export_messages has written, or - for stdin");
   add_field(*command, "--target", o->query, "target",
             "Put all messages into this queue, and not into the one that held each")

@@ -397,34 +397,40 @@ void tail(Session& session, const std::string& vhost, const TailOptions& o) {
 
 }  // namespace
 
-void add_live_commands(CLI::App& app, Session& session) {
+void add_live_commands(CommandTree& app, Session& session) {
   const Commands<TopOptions> tops{app, session, kFailureGroup};
   const auto& t = tops.options;
   CLI::App* view = tops.add(
       "top", "Shows what is wrong, and the failing and busiest queues; refreshes on a terminal",
       top);
-  add_example(*view, "  tarrymqctl top --uri http://ops@mq1:15672,http://ops@mq2:15673");
-  view->add_flag("--once", t->once, "Print once, as it does into a pipe or a file");
-  add_defaulted(*view, "-n,--count", t->count, "Maximum number of queues")
-      ->check(CLI::Range(1, 1000));
-  view->add_option("--interval", t->interval_ms, "Time between refreshes, such as 5s (default 2s)")
-      ->transform(duration_in(1, 200, 3'600'000).description(""));
+  if (view) {
+    add_example(*view, "  tarrymqctl top --uri http://ops@mq1:15672,http://ops@mq2:15673");
+    view->add_flag("--once", t->once, "Print once, as it does into a pipe or a file");
+    add_defaulted(*view, "-n,--count", t->count, "Maximum number of queues")
+        ->check(CLI::Range(1, 1000));
+    view->add_option("--interval", t->interval_ms,
+                     "Time between refreshes, such as 5s (default 2s)")
+        ->transform(duration_in(1, 200, 3'600'000).description(""));
+  }
 
   const Commands<TailOptions> commands{app, session, kFailureGroup};
   const auto& o = commands.options;
   CLI::App* follow = commands.add(
       "tail", "Prints the new failures and dead letters of a queue, without delivering any message",
       tail);
-  add_required(*follow, "queue", o->queue, "A work queue, or a dead-letter queue")
-      ->check(not_empty());
-  add_filter_options(
-      *follow, o->filter,
-      {"queue", "stored_in", "state", "age_min", "age_max", "failed_before", "failed_after"});
-  follow->footer(
-      "It looks at waiting, dead and dropped messages up to four times a second, and cannot see\n"
-      "new messages. It shows a failure late if the message is redelivered before the next look,\n"
-      "and never if the message then succeeds, is deleted or leaves its dead-letter queue.\n\n" +
-      follow->get_footer());
+  if (follow) {
+    add_required(*follow, "queue", o->queue, "A work queue, or a dead-letter queue")
+        ->check(not_empty());
+    add_filter_options(
+        *follow, o->filter,
+        {"queue", "stored_in", "state", "age_min", "age_max", "failed_before", "failed_after"});
+    follow->footer(
+        "It looks at waiting, dead and dropped messages up to four times a second, and cannot see\n"
+        "new messages. It shows a failure late if the message is redelivered before the next "
+        "look,\n"
+        "and never if the message then succeeds, is deleted or leaves its dead-letter queue.\n\n" +
+        follow->get_footer());
+  }
 }
 
 }  // namespace ctl

@@ -350,20 +350,22 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
 
 }  // namespace
 
-void add_message_commands(CLI::App& app, Session& session) {
+void add_message_commands(CommandTree& app, Session& session) {
   const Commands<ReadOptions> commands{app, session, kFailureGroup};
   const auto& o = commands.options;
   CLI::App* causes = commands.add(
       "list_failures", "Counts waiting retries, dead letters and dropped messages by cause",
       list_failures);
-  add_example(*causes, "  tarrymqctl list_failures --queue payments");
+  if (causes) add_example(*causes, "  tarrymqctl list_failures --queue payments");
   CLI::App* list = commands.add(
       "list_messages", "Lists dead letters, newest first, and then waiting retries",
       [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
         print_messages(s, vhosts, options,
                        {"id", "queue", "state", "attempt", "failed", "message_id", "error"});
       });
-  add_example(*list, "  tarrymqctl list_messages --queue payments --state dead --error timeout");
+  if (list) {
+    add_example(*list, "  tarrymqctl list_messages --queue payments --state dead --error timeout");
+  }
   CLI::App* find = commands.add(
       "find", "Searches all stored messages for a text, without delivering any; Ctrl-C cancels",
       [](Session& s, const VhostFilter& vhosts, const ReadOptions& options) {
@@ -373,11 +375,14 @@ void add_message_commands(CLI::App& app, Session& session) {
         print_messages(s, vhosts, search,
                        {"id", "queue", "state", "stored_in", "attempt", "message_id", "error"});
       });
-  add_required(*find, "text", o->word, "Part of a body, an id, a routing key, a header or an error")
-      ->check(not_empty());
-  add_filter_options(*find, o->filter, {"text"});
-  find->get_option("--state")->description("Repeat it for several; the default is any");
-  for (CLI::App* command : {list, find}) {
+  if (find) {
+    add_required(*find, "text", o->word,
+                 "Part of a body, an id, a routing key, a header or an error")
+        ->check(not_empty());
+    add_filter_options(*find, o->filter, {"text"});
+    find->get_option("--state")->description("Repeat it for several; the default is any");
+  }
+  for (CLI::App* command : without_nulls({list, find})) {
     command
         ->add_option("-n,--count", o->limit,
                      "Maximum number of messages, or 0 for all; by default a terminal gets 50, "
@@ -387,17 +392,26 @@ void add_message_commands(CLI::App& app, Session& session) {
   CLI::App* show =
       commands.add("show_message",
                    "Shows a message with its attempts, its whole error and its body", show_message);
-  add_required(*show, "id", o->word, "The id from list_messages, find or tail")->check(not_empty());
+  if (show) {
+    add_required(*show, "id", o->word, "The id from list_messages, find or tail")
+        ->check(not_empty());
+  }
   CLI::App* save = commands.add(
       "export_messages",
       "Writes the matching messages to standard output, and leaves them where they are",
       export_messages);
-  add_defaulted(*save, "--format", o->format, "jsonl has whole bodies, and csv is for spreadsheets")
-      ->check(one_of({"jsonl", "csv"}));
-  add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
-  for (CLI::App* command : {causes, list, save}) add_filter_options(*command, o->filter);
-  causes->get_option("--state")->description(
-      "Repeat it for several; the default is waiting, dead and dropped");
+  if (save) {
+    add_defaulted(*save, "--format", o->format,
+                  "jsonl has whole bodies, and csv is for spreadsheets")
+        ->check(one_of({"jsonl", "csv"}));
+    add_example(*save, "  tarrymqctl export_messages --state dead --format csv > dead.csv");
+  }
+  for (CLI::App* command : without_nulls({causes, list, save}))
+    add_filter_options(*command, o->filter);
+  if (causes) {
+    causes->get_option("--state")->description(
+        "Repeat it for several; the default is waiting, dead and dropped");
+  }
 }
 
 }  // namespace ctl

@@ -135,11 +135,13 @@ void add_redrive_options(CLI::App* command, RedriveOptions& o) {
   command->add_flag("--wait", o.wait, "Wait until the redrive ends and show its progress");
 }
 
-void add_replay_command(CLI::App& app, Session& session, const std::shared_ptr<RedriveOptions>& o) {
+void add_replay_command(CommandTree& app, Session& session,
+                        const std::shared_ptr<RedriveOptions>& o) {
   CLI::App* replay = add_command_in_vhost(
       app, session, kStreamGroup, "replay",
       "Copies a stretch of a stream to a queue or an exchange, as a redrive in the background",
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o, true); });
+  if (!replay) return;
   add_required(*replay, "stream", o->queue);
   const auto add = [&](const char* name, const char* key, const char* help) {
     add_field(*replay, name, o->replay, key, help)->check(not_empty());
@@ -184,21 +186,23 @@ void require_completed(const Json& redrive) {
   }
 }
 
-void add_redrive_commands(CLI::App& app, Session& session) {
+void add_redrive_commands(CommandTree& app, Session& session) {
   const Commands<RedriveOptions> commands{app, session, kRedriveGroup};
   const auto& o = commands.options;
   CLI::App* start = add_command_in_vhost(
       app, session, kRedriveGroup, "redrive",
       "Moves dead letters back to their original queues, or to another queue, in the background",
       [=, &session](const std::string& vhost) { redrive(session, vhost, *o, false); });
-  add_required(*start, "source", o->queue, "The queue that holds the dead letters");
-  add_redrive_options(start, *o);
-  add_field(*start, "--state", o->filter, "state",
-            "Move the messages in the source's trash instead of its ready ones")
-      ->check(one_of({"dropped", "discarded"}));
-  add_example(*start,
-              "  tarrymqctl redrive failed-messages --rate 100 --dry-run\n"
-              "  tarrymqctl redrive failed-messages --rate 100 --wait");
+  if (start) {
+    add_required(*start, "source", o->queue, "The queue that holds the dead letters");
+    add_redrive_options(start, *o);
+    add_field(*start, "--state", o->filter, "state",
+              "Move the messages in the source's trash instead of its ready ones")
+        ->check(one_of({"dropped", "discarded"}));
+    add_example(*start,
+                "  tarrymqctl redrive failed-messages --rate 100 --dry-run\n"
+                "  tarrymqctl redrive failed-messages --rate 100 --wait");
+  }
   add_command_across_vhosts(
       app, session, kRedriveGroup, "list_redrives", "Lists running and finished redrives",
       [&session](const VhostFilter& vhosts) {
@@ -210,7 +214,7 @@ void add_redrive_commands(CLI::App& app, Session& session) {
   CLI::App* cancel = commands.add(
       "cancel_redrive", "Cancels a redrive; messages that were already moved stay in their target",
       cancel_redrive);
-  for (CLI::App* command : {show, cancel}) add_required(*command, "id", o->id);
+  for (CLI::App* command : without_nulls({show, cancel})) add_required(*command, "id", o->id);
   add_replay_command(app, session, o);
 }
 

@@ -106,11 +106,13 @@ void print_help(CLI::App& app, const std::vector<std::string>& words) {
 
 }  // namespace
 
-void add_help_command(CLI::App& app) {
+void add_help_command(CommandTree& app) {
   auto words = std::make_shared<std::vector<std::string>>();
-  add_command(app, "Help", "help", "Lists all commands, or the tasks and commands for a subject",
-              [&app, words] { print_help(app, *words); })
-      ->add_option("word", *words, "A command, or a subject such as user or circuit breaker");
+  CLI::App* command = add_command(app, "Help", "help",
+                                  "Lists all commands, or the tasks and commands for a subject",
+                                  [&app, words] { print_help(app, *words); });
+  if (!command) return;
+  command->add_option("word", *words, "A command, or a subject such as user or circuit breaker");
 }
 
 }  // namespace ctl

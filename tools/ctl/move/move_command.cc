@@ -77,13 +77,14 @@ void move_from(Session& session, VhostFilter vhosts, const MoveOptions& options)
 
 }  // namespace
 
-void add_move_command(CLI::App& app, Session& session) {
+void add_move_command(CommandTree& app, Session& session) {
   auto o = std::make_shared<MoveOptions>();
   CLI::App* command = add_command_across_vhosts(
       app, session, "Definitions", "move_from",
       "Moves in from a running RabbitMQ, LavinMQ or TarryMQ: copies its definitions, brings "
       "each queue's messages to its readers here, and shows what is left there until all has moved",
       [=, &session](const VhostFilter& vhosts) { move_from(session, vhosts, *o); });
+  if (!command) return;
   command->add_option("old", o->from,
                       "The old broker as this broker reaches it: amqp://user:password@host:port. "
                       "Add /vhost to move only that one. Omit the password to type it");
