@@ -8,11 +8,22 @@ tarry_compile(tarrymqperf)
 set_source_files_properties(perf/main.cc PROPERTIES COMPILE_OPTIONS $<$<CONFIG:Release>:-Og>)
 # Operations over the HTTP API.
 file(GLOB_RECURSE ctl_sources CONFIGURE_DEPENDS ctl/*.cc)
+set(ctl_bulk_sources ctl/client.cc ctl/output.cc ctl/terminal.cc ctl/failures/import_file.cc)
+list(TRANSFORM ctl_bulk_sources PREPEND ${CMAKE_CURRENT_SOURCE_DIR}/)
+list(REMOVE_ITEM ctl_sources ${ctl_bulk_sources})
+# Every byte of a long list, an export or an import passes through these files, so they are optimised.
+add_library(tarry_ctl_bulk OBJECT ${ctl_bulk_sources})
+tarry_compile(tarry_ctl_bulk)
 # The AMQP client is compiled again, because the rest of its module needs the storage.
-add_executable(tarrymqctl ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc)
-target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp CLI11::CLI11 nlohmann_json::nlohmann_json)
-target_include_directories(tarrymqctl PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
-tarry_compile(tarrymqctl ONCE)
+add_library(tarry_ctl_commands OBJECT ${ctl_sources} ../src/links/amqp_client.cc ../src/links/blocking_client.cc)
+tarry_compile(tarry_ctl_commands ONCE)
+foreach(part tarry_ctl_bulk tarry_ctl_commands)
+  target_link_libraries(${part} PUBLIC tarry_settings tarry_amqp CLI11::CLI11 nlohmann_json::nlohmann_json)
+  target_include_directories(${part} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
+endforeach()
+# The linker keeps the first copy of a template, such as the parser of JSON.
+add_executable(tarrymqctl)
+target_link_libraries(tarrymqctl PRIVATE tarry_ctl_bulk tarry_ctl_commands)
 
 # Reads what the storage module writes, by its own code.
 add_executable(tarrymq-dump dump/tarrymq_dump.cc)

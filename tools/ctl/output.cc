@@ -48,6 +48,12 @@ const Json* find_path(const Json& object, const std::string& path) {
   return found == object.end() ? nullptr : find_path(*found, path.substr(dot + 1));
 }
 
+const Json& value_at(const Json& object, const std::string& path) {
+  static const Json kNull;
+  const Json* value = find_path(object, path);
+  return value ? *value : kNull;
+}
+
 void write(const std::string& text) { std::fwrite(text.data(), 1, text.size(), stdout); }
 
 void print_flat(const std::string& name, const Json& value) {
@@ -63,7 +69,8 @@ void print_flat(const std::string& name, const Json& value) {
 
 std::string cell(const Json& value) {
   if (value.is_null()) return "";
-  if (value.is_string()) return printable(value.get<std::string>());
+  if (value.is_string()) return printable(value.get_ref<const std::string&>());
+  if (value.is_number_unsigned()) return std::to_string(value.get<uint64_t>());
   if (value.is_array() &&
       std::all_of(value.begin(), value.end(), [](const Json& v) { return v.is_string(); }))
     return joined(value, ",");
@@ -80,22 +87,19 @@ std::string joined(const Json& values, const char* separator) {
                        [](std::string* out, const Json& one) { *out += cell(one); });
 }
 
-Json at_path(const Json& object, const std::string& path) {
-  const Json* value = find_path(object, path);
-  return value ? *value : Json();
-}
+Json at_path(const Json& object, const std::string& path) { return value_at(object, path); }
 
 bool has_path(const Json& object, const std::string& path) {
   return find_path(object, path) != nullptr;
 }
 
 uint64_t number_at(const Json& object, const std::string& path) {
-  const Json value = at_path(object, path);
+  const Json& value = value_at(object, path);
   return value.is_number() ? value.get<uint64_t>() : 0;
 }
 
 std::string text_at(const Json& object, const std::string& path) {
-  const Json value = at_path(object, path);
+  const Json& value = value_at(object, path);
   return value.is_string() ? value.get<std::string>() : "";
 }
 
@@ -123,6 +127,18 @@ std::string time_text(const Json& past_ms) {
 
 std::string json_line(const Json& value) {
   return printable_json(value.dump(-1, ' ', false, Json::error_handler_t::replace));
+}
+
+bool LinePrinter::print(std::string_view bytes) {
+  std::string out;
+  for (size_t end = 0; (end = bytes.find('\n')) != std::string_view::npos; line_.clear()) {
+    line_ += bytes.substr(0, end);
+    bytes.remove_prefix(end + 1);
+    if (line_.ends_with('\r')) line_.pop_back();
+    (out += is_json_ ? printable_json(line_) : printable(line_)) += '\n';
+  }
+  line_ += bytes;
+  return std::fwrite(out.data(), 1, out.size(), stdout) == out.size();
 }
 
 void spell_out_times(Json& object) {
@@ -153,8 +169,9 @@ std::vector<std::string> table_lines(const Json& rows, const std::vector<std::st
   std::vector<size_t> widths(columns.size(), 0), uncut_widths(columns.size(), 0);
   const auto add_line = [&](const auto& value_of) {
     std::vector<std::string>& line = table.emplace_back();
+    line.reserve(columns.size());
     for (size_t i = 0; i < columns.size(); ++i) {
-      const Json value = value_of(columns[i]);
+      const Json& value = value_of(columns[i]);
       const size_t width = display_width(line.emplace_back(cell(value)));
       widths[i] = std::max(widths[i], width);
       if (!may_be_cut(columns[i], value)) uncut_widths[i] = std::max(uncut_widths[i], width);
@@ -162,7 +179,7 @@ std::vector<std::string> table_lines(const Json& rows, const std::vector<std::st
   };
   if (head) add_line([](const std::string& column) { return Json(column); });
   for (const Json& row : rows)
-    add_line([&row](const std::string& column) { return at_path(row, column); });
+    add_line([&row](const std::string& column) -> const Json& { return value_at(row, column); });
   if (line_width) widths = fitted_widths(widths, uncut_widths, *line_width);
   std::vector<std::string> lines;
   for (const auto& line : table) {

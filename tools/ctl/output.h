@@ -49,6 +49,18 @@ std::vector<std::string> table_lines(const Json& rows, const std::vector<std::st
 /// Prints an object as JSON, or as one line for each field with dotted names and readable times.
 void print_object(const Json& object, Format format);
 
+/// Prints lines that arrive in pieces, in a form that is safe on a terminal.
+class LinePrinter {
+ public:
+  explicit LinePrinter(bool is_json) : is_json_(is_json) {}
+  /// Returns false if it cannot write.
+  bool print(std::string_view bytes);
+
+ private:
+  const bool is_json_;
+  std::string line_;  // the beginning of the next line
+};
+
 /// A bar on stderr, when that is a terminal: what is done of a whole, redrawn in place. Nothing
 /// else.
 class ProgressBar {

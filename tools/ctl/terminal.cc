@@ -135,8 +135,8 @@ struct Character {
 /// The broker's texts are UTF-8 whatever the user's locale is, so this uses a locale of its own.
 Character first_character(std::string_view text) {
   const auto [code, size_bytes] = tarry::first_character(text);
-  static const locale_t kUtf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
   if (size_bytes <= 1) return {};
+  static const locale_t kUtf8 = newlocale(LC_CTYPE_MASK, "C.UTF-8", nullptr);
   if (kUtf8 == nullptr) return {size_bytes};
   const locale_t before = uselocale(kUtf8);
   const int columns = wcwidth(static_cast<wchar_t>(code));
@@ -147,6 +147,7 @@ Character first_character(std::string_view text) {
 }  // namespace
 
 size_t display_width(std::string_view text) {
+  if (std::ranges::all_of(text, [](unsigned char c) { return c < 0x80; })) return text.size();
   size_t columns = 0;
   while (!text.empty()) {
     const Character character = first_character(text);

@@ -59,7 +59,7 @@ class BadLines {
 };
 
 void import_messages(Session& session, const VhostFilter& vhost, const ImportOptions& o) {
-  ImportFile::Options options{vhost, query_of(o.query)};
+  ImportFile::Options options{vhost.name, query_of(o.query)};
   if (o.dry_run) options.query.emplace_back("dry_run", "true");
   ImportFile file(o.file);
   ImportFile::Counts counts;

@@ -10,6 +10,7 @@
 #include <deque>
 #include <map>
 
+#include "ctl/output.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/utf16.h"
 
@@ -51,13 +52,55 @@ void for_each_line(std::FILE* file, const std::function<void(std::string_view, u
   take(text, offset);
 }
 
-/// Keeps only what the order needs. The broker says what is wrong with a line.
-Json head_of(std::string_view line) {
-  const auto keep = [](int depth, Json::parse_event_t event, const Json& parsed) {
-    return event != Json::parse_event_t::key ||
-           (depth == 1 && (parsed == "id" || parsed == "vhost"));
-  };
-  return Json::parse(line, keep, false);
+/// Removes the string literal at the start of `text`, and returns it with its quotes.
+std::string_view take_literal(std::string_view& text) {
+  size_t end = 0;
+  while ((end = text.find('"', end + 1)) != std::string_view::npos) {
+    const size_t backslashes = end - 1 - text.find_last_not_of('\\', end - 1);
+    if (backslashes % 2 == 0) break;
+  }
+  const std::string_view literal = text.substr(0, std::min(end, text.size() - 1) + 1);
+  text.remove_prefix(literal.size());
+  return literal;
+}
+
+/// Returns "" for a literal that is not valid.
+std::string text_of_literal(std::string_view literal) {
+  const auto is_plain = [](unsigned char c) { return c >= ' ' && c <= '~' && c != '\\'; };
+  if (literal.size() >= 2 && literal.ends_with('"') && std::ranges::all_of(literal, is_plain))
+    return std::string(literal.substr(1, literal.size() - 2));
+  const Json text = Json::parse(std::string(literal), nullptr, false);
+  return text.is_string() ? text.get<std::string>() : "";
+}
+
+struct LineHead {
+  std::string id, vhost;
+};
+
+/// Finds only what the order needs, and skips the rest without a check, which is many times faster
+/// than to parse it. The broker says what is wrong with a line.
+LineHead head_of(std::string_view line) {
+  LineHead head;
+  std::string_view key;
+  bool is_value = false;
+  for (int64_t depth = 0; !line.empty();) {
+    const char next = line.front();
+    if (next != '"') {
+      depth += (next == '{' || next == '[') - (next == '}' || next == ']');
+      if (next == ':' || next == ',') is_value = next == ':';
+      line.remove_prefix(1);
+      continue;
+    }
+    const std::string_view literal = take_literal(line);
+    if (depth != 1) continue;
+    if (!is_value)
+      key = literal;
+    else if (key == R"("id")")
+      head.id = text_of_literal(literal);
+    else if (key == R"("vhost")")
+      head.vhost = text_of_literal(literal);
+  }
+  return head;
 }
 
 /// Finds the lines, and sorts them by their vhosts and ids.
@@ -79,8 +122,7 @@ class ExportIndex {
 
  private:
   void add(std::string_view line, uint64_t offset, uint64_t number) {
-    const Json head = head_of(line);
-    const std::string vhost = text_at(head, "vhost"), id = text_at(head, "id");
+    const auto [id, vhost] = head_of(line);
     std::vector<std::string_view> parts = tarry::split(id, "-");
     parts.resize(4);
     std::array<uint32_t, 2> place{};
@@ -154,10 +196,10 @@ bool ImportFile::append(std::string_view bytes) {
 void ImportFile::send(Client& broker, const Options& options, Counts& counts,
                       const Complaint& complain) {
   const ExportIndex index(file_.get());
-  if (options.vhost.name) check_one_vhost(index.vhosts);
+  if (options.vhost) check_one_vhost(index.vhosts);
   const auto vhost_of = [&](const ExportLine& line) {
     const std::string& own = index.vhosts[line.queue];
-    return options.vhost.name.value_or(own.empty() ? "/" : own);
+    return options.vhost.value_or(own.empty() ? "/" : own);
   };
   const auto fail = [&](const ExportLine& line, const std::string& reason) {
     ++counts.failed;
@@ -173,7 +215,7 @@ void ImportFile::send(Client& broker, const Options& options, Counts& counts,
       (body += read_part(file_.get(), end->offset, end->bytes)) += '\n';
     const std::string at = with_query(path("messages", vhost, "import"), options.query);
     const Answer answer = broker.try_call("POST", at, body);
-    if (answer.status == 413 || (answer.status == 404 && !options.vhost.name)) {
+    if (answer.status == 413 || (answer.status == 404 && !options.vhost)) {
       for (auto line = first; line != end; ++line) fail(*line, text_at(answer.json(), "reason"));
       continue;
     }

@@ -3,9 +3,10 @@
 #include <cstdio>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
-#include "ctl/command.h"
+#include "ctl/client.h"
 
 namespace ctl {
 
@@ -13,7 +14,7 @@ namespace ctl {
 class ImportFile {
  public:
   struct Options {
-    VhostFilter vhost;  // Without a name, each line says its own.
+    std::optional<std::string> vhost;  // Without it, each line says its own.
     Query query;
   };
   struct Counts {

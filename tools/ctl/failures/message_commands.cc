@@ -320,20 +320,13 @@ void export_messages(Session& session, const VhostFilter& vhosts, const ReadOpti
   tarry::keep_output_private();
   // A file gets the exact text of a CSV. JSON can be escaped without changing its value.
   const bool is_json = o.format == "jsonl", escapes = is_json || output_columns();
-  std::string line;
+  LinePrinter printer(is_json);
   int64_t lines = is_json ? 0 : -1;  // The head of a CSV does not count.
   session.client().download(
       with_query(path_in(vhosts, "messages"), query), [&](std::string_view bytes) {
         if (lines <= 0) lines += std::ranges::count(bytes, '\n');
-        if (!escapes) return std::cout.write(bytes.data(), std::ssize(bytes)).good();
-        for (size_t end = 0; (end = bytes.find('\n')) != std::string_view::npos; line.clear()) {
-          line += bytes.substr(0, end);
-          bytes.remove_prefix(end + 1);
-          if (line.ends_with('\r')) line.pop_back();
-          std::cout << (is_json ? printable_json(line) : printable(line)) << "\n";
-        }
-        line += bytes;
-        return std::cout.good();
+        return escapes ? printer.print(bytes)
+                       : std::cout.write(bytes.data(), std::ssize(bytes)).good();
       });
   if (!std::cout.flush()) throw Failure{kExitRefused, "cannot write the output"};
   // Only a list can tell what was not searched, and only its count finds the large bodies.
