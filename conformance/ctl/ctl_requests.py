@@ -55,3 +55,9 @@ def test_a_backup_stands_if_the_broker_then_goes() -> None:
 def test_the_path_of_the_uri_comes_before_the_api(path: str, prefix: str) -> None:
     done, requests = run(path, "ping")
     check(requests == [f"asks {prefix}/api/whoami"], (done, requests))
+
+
+@pytest.mark.parametrize("command, route", [("delete_user", "users"), ("delete_vhost", "vhosts")])
+def test_there_is_no_dry_run_that_nobody_would_read(command: str, route: str) -> None:
+    done, requests = run("", "--quiet", command, "old", only=f"/api/{route}/old")
+    check(done.returncode == 0 and requests == [f"changes /api/{route}/old"], (done, requests))

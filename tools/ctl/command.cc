@@ -99,9 +99,11 @@ void Session::print_list(Json rows, const std::vector<std::string>& columns) con
 
 bool Session::asks() const { return !yes && input_is_terminal(); }
 
+// Scripts that read JSON may have merged stderr into stdout.
+bool Session::announces() const { return asks() || (!quiet && format() != Format::json); }
+
 void Session::confirm(const std::function<std::string()>& plan) const {
-  // Scripts that read JSON may have merged stderr into stdout.
-  if (!asks() && (quiet || format() == Format::json)) return;
+  if (!announces()) return;
   const std::string action = plan();
   if (!action.empty()) announce("This will " + action + ".");
 }
@@ -116,7 +118,7 @@ Json Session::dry_run(const std::string& method, const std::string& at, const st
 }
 
 void Session::confirm_dry_run(const Json& dry_run, const Json& warnings) {
-  if (!asks() && (quiet || format() == Format::json)) return;
+  if (!announces()) return;
   for (const Json& line : warnings) std::cerr << printable(about(cell(line))) << "\n";
   announce(text_at(dry_run, "summary"));
   if (asks()) client().add_header("Tarry-Confirm: " + text_at(dry_run, "token"));

@@ -37,6 +37,8 @@ class Session {
   void print_list(Json rows, const std::vector<std::string>& columns) const;
   /// Returns whether confirm() asks the user.
   bool asks() const;
+  /// Returns whether confirm() asks or says anything.
+  bool announces() const;
   /// Announces an action on many things. On a terminal it asks, and throws Failure unless the user
   /// agrees. `plan` returns words such as "close 3 connections", or "" if nothing is at stake. It
   /// is called only if its result will be shown.

@@ -170,8 +170,7 @@ void confirm_import(Session& session, const std::string& at, const std::string& 
   const bool has_rules = std::ranges::any_of(
       std::array{"policies", "operator_policies", "retry_rules", "parameters"},
       [&](const char* section) { return !at_path(definitions, section).empty(); });
-  const bool is_read =
-      session.asks() || (has_rules && !session.quiet && session.format() != Format::json);
+  const bool is_read = session.asks() || (has_rules && session.announces());
   Json trial = is_read && !plan.empty() ? session.dry_run("POST", at, text) : Json();
   if (trial.is_null()) return session.confirm([&] { return plan; });
   trial["summary"] = "This will " + plan + ".";

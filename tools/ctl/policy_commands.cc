@@ -28,6 +28,7 @@ Json parameter_value(const std::string& text) {
 }
 
 void say_keys_without_effect(Session& session, const std::string& policy_path) {
+  if (session.quiet) return;
   const Answer answer = session.client().try_call("GET", policy_path);
   if (answer.status != 200) return;  // Somebody may have removed the policy already.
   for (const Json& key : answer.json().value("keys_without_effect", Json::array()))

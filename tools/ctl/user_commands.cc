@@ -39,7 +39,7 @@ void add_user(Session& session, const UserOptions& options) {
 
 void delete_user(Session& session, const UserOptions& options) {
   const std::string at = path("users", options.name);
-  const Json plan = session.dry_run("DELETE", at, "");
+  const Json plan = session.announces() ? session.dry_run("DELETE", at, "") : Json();
   if (const Json warnings = at_path(plan, "warnings"); !warnings.empty())
     session.confirm_dry_run(plan, warnings);
   session.client().remove(at);

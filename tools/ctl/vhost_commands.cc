@@ -5,6 +5,7 @@ namespace ctl {
 namespace {
 
 void delete_vhost(Session& session, const std::string& vhost) {
+  if (!session.announces()) return session.client().remove(path("vhosts", vhost));
   const Json plan = session.dry_run("DELETE", path("vhosts", vhost), "");
   if (!plan.is_null()) {
     session.confirm_dry_run(plan, plan["warnings"]);

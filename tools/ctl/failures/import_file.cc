@@ -9,6 +9,7 @@
 #include <cstring>
 #include <deque>
 #include <map>
+#include <ranges>
 
 #include "ctl/output.h"
 #include "tarrymq/runtime/text.h"
@@ -24,6 +25,8 @@ struct ExportLine {
   uint32_t bytes = 0;
   uint64_t position = 0, offset = 0, number = 0;
 };
+
+using ExportLines = std::ranges::subrange<std::deque<ExportLine>::const_iterator>;
 
 [[noreturn]] void fail_for_file(const std::string& what) {
   throw Failure{kExitUsage, what + ": " + std::strerror(errno)};
@@ -140,6 +143,28 @@ class ExportIndex {
   std::map<std::array<std::string, 3>, uint32_t> queues_;
 };
 
+/// Returns the text of the lines, which is `bytes` long. One read gets all that lie close together,
+/// in whatever order.
+std::string read_lines(std::FILE* file, const ExportLines& lines, size_t bytes) {
+  uint64_t from = UINT64_MAX, to = 0;
+  for (const ExportLine& line : lines) {
+    from = std::min(from, line.offset);
+    to = std::max(to, line.offset + line.bytes);
+  }
+  const std::string block =
+      lines.size() > 1 && to - from <= 4 * bytes ? read_part(file, from, to - from) : "";
+  std::string text;
+  text.reserve(bytes);
+  for (const ExportLine& line : lines) {
+    if (block.size() == to - from)
+      text.append(block, line.offset - from, line.bytes);
+    else
+      text += read_part(file, line.offset, line.bytes);
+    text += '\n';
+  }
+  return text;
+}
+
 /// Messages of two vhosts must not end up in one by a slip.
 void check_one_vhost(const std::vector<std::string>& vhosts) {
   const auto is_named = [](const std::string& vhost) { return !vhost.empty(); };
@@ -207,12 +232,12 @@ void ImportFile::send(Client& broker, const Options& options, Counts& counts,
   };
   for (auto first = index.lines.begin(), end = first; first != index.lines.end(); first = end) {
     const std::string vhost = vhost_of(*first);
-    std::string body;
-    for (;
-         end != index.lines.end() && end - first < ptrdiff_t{kRequestLinesMax} &&
-         (end == first || (body.size() + end->bytes < kRequestBytesMax && vhost_of(*end) == vhost));
+    size_t bytes = 0;
+    for (; end != index.lines.end() && end - first < ptrdiff_t{kRequestLinesMax} &&
+           (end == first || (bytes + end->bytes < kRequestBytesMax && vhost_of(*end) == vhost));
          ++end)
-      (body += read_part(file_.get(), end->offset, end->bytes)) += '\n';
+      bytes += size_t{end->bytes} + 1;
+    const std::string body = read_lines(file_.get(), {first, end}, bytes);
     const std::string at = with_query(path("messages", vhost, "import"), options.query);
     const Answer answer = broker.try_call("POST", at, body);
     if (answer.status == 413 || (answer.status == 404 && !options.vhost)) {
