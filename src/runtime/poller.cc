@@ -1,5 +1,6 @@
 #include "runtime/poller.h"
 
+#include <poll.h>
 #include <sys/eventfd.h>
 #include <sys/timerfd.h>
 
@@ -60,6 +61,11 @@ void Poller::arm(int64_t in_ns) {
 }
 
 void Poller::wake() { (void)::eventfd_write(bell_.get(), 1); }  // It counts to 2^64.
+
+bool Poller::has_events() const {
+  pollfd set{epoll_.get(), POLLIN, 0};
+  return ::poll(&set, 1, 0) != 0;
+}
 
 bool Poller::prepare(bool wait) {
   if (wait) open();

@@ -89,6 +89,7 @@ struct PollerService final : boost::asio::execution_context::service {
   explicit PollerService(boost::asio::execution_context& owner) : service(owner) {}
   void shutdown() override {}
   Poller* poller = nullptr;
+  std::function<bool()> is_at_rest;
 };
 
 }  // namespace
@@ -98,16 +99,27 @@ Poller& poller_of(Shard& shard) {
   return *boost::asio::use_service<PollerService>(context).poller;
 }
 
+bool is_at_rest(Shard& shard) {
+  boost::asio::execution_context& context = shard.io();
+  return boost::asio::use_service<PollerService>(context).is_at_rest();
+}
+
 /// The mailbox, and the ways to get a waiting shard's work done.
 struct Shard::Wakeup {
   explicit Wakeup(Shard& owner) : shard(owner), poller(owner.clock_) {
     boost::asio::execution_context& context = *owner.io_;
     boost::asio::use_service<PollerService>(context).poller = &poller;
+    boost::asio::use_service<PollerService>(context).is_at_rest = [this] { return is_at_rest(); };
   }
 
   bool has_work() const {
     return !shard.local_mail_.empty() || (!line.empty() && receipts_due == 0) ||
            std::ranges::any_of(shard.hooks_, [](const auto& stage) { return !stage.empty(); });
+  }
+  /// A socket stays ready until it is read, even if the shard's thread has already heard of it.
+  bool is_at_rest() {
+    const std::unique_lock lock(ownership.mutex, std::try_to_lock);
+    return lock && ownership.vacant && !has_work() && !signalled && !poller.has_events();
   }
   void run_local_mail();
   /// Runs the handlers of the sockets that are ready.

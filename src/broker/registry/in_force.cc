@@ -1,9 +1,14 @@
 #include "broker/registry/in_force.h"
 
+#include <algorithm>
 #include <atomic>
 #include <memory>
 
 #include "tarrymq/runtime/shard.h"
+
+namespace tarry {
+bool is_at_rest(Shard&);
+}
 
 namespace tarry {
 namespace {
@@ -13,25 +18,39 @@ namespace {
 /// post therefore runs after all of that.
 constexpr int kOwnPosts = 3;
 
-struct ShardRound {
-  std::atomic<size_t> shards_left{0};
-  Shard* first = nullptr;
-  std::function<void()> work;
-};
-
-void wait_turns(Shard& shard, int posts_left, const std::shared_ptr<ShardRound>& round) {
-  shard.post([&shard, posts_left, round] {
-    if (posts_left > 0) return wait_turns(shard, posts_left - 1, round);
-    if (--round->shards_left == 0) round->first->post(std::move(round->work));
+void wait_turns(Shard& shard, int posts_left, Task then) {
+  shard.post([&shard, posts_left, then = std::make_unique<Task>(std::move(then))] {
+    posts_left > 0 ? wait_turns(shard, posts_left - 1, std::move(*then)) : (*then)();
   });
 }
 
-void start_round(Core& core, int own_posts, std::function<void()> work) {
-  const auto round = std::make_shared<ShardRound>();
-  round->shards_left = core.shards.size();
-  round->first = core.shards[0];
+/// A shard that is at rest has nothing to catch up on, and waking it would cost more than most
+/// requests do.
+void wait_for_others(Core& core, int own_posts, std::function<void()> work) {
+  struct Round {
+    std::atomic<size_t> left{1};
+    std::function<void()> work;
+  };
+  const auto round = std::make_shared<Round>();
   round->work = std::move(work);
-  for (Shard* shard : core.shards) wait_turns(*shard, own_posts, round);
+  const auto arrive = [round, first = core.shards[0]] {
+    if (--round->left == 0) first->post(std::move(round->work));
+  };
+  for (Shard* shard : core.shards) {
+    if (shard == Shard::current() || is_at_rest(*shard)) continue;
+    ++round->left;
+    wait_turns(*shard, own_posts, arrive);
+  }
+  arrive();
+}
+
+/// A calling shard comes first, because the others do not get its mail until its turn ends.
+void start_round(Core& core, int own_posts, std::function<void()> work) {
+  Shard* here = Shard::current();
+  if (here == nullptr) return wait_for_others(core, own_posts, std::move(work));
+  wait_turns(*here, std::max(own_posts, 1), [&core, own_posts, work = std::move(work)]() mutable {
+    wait_for_others(core, own_posts, std::move(work));
+  });
 }
 
 }  // namespace
