@@ -264,17 +264,17 @@ void Access::check_password(Core& core, const std::string& user, const std::stri
 void Access::check_login(Core& core, const char* protocol, const std::string& user,
                          const std::string& password, const LoginOrigin& from, Verdict answer) {
   const SteadyTime asked_at = core.clock.steady_now();
-  const auto decide = [&core, protocol, shown = shown_user(core, user), from, asked_at,
-                       answer = std::move(answer)](std::optional<UserInfo> found,
-                                                   const std::string& why, bool may_be_guess) {
+  auto decide = [&core, protocol, shown = shown_user(core, user), from, asked_at,
+                 answer = std::move(answer)](std::optional<UserInfo> found, const std::string& why,
+                                             bool may_be_guess) {
     core.login_book.note(protocol, from, found ? found->name : shown, found.has_value());
     const uint32_t wait_ms = found ? 0 : refused(core, shown, from, asked_at, why, may_be_guess);
     answer(std::move(found), wait_ms);
   };
   const bool is_token = has_provider(core.options) && (user.empty() || !token_in(password).empty());
-  const auto after_password = [&core, user, from, is_token, token = is_token ? password : "",
-                               is_unchosen = is_unchosen_login(core.options, user, password),
-                               decide](std::optional<UserInfo> local) {
+  auto after_password = [&core, user, from, is_token, token = is_token ? password : "",
+                         is_unchosen = is_unchosen_login(core.options, user, password),
+                         decide = std::move(decide)](std::optional<UserInfo> local) {
     if (local) return decide(std::move(local), "", true);
     if (!is_token || !core.login_guard.may_try(from, core.clock.steady_now())) {
       const char* more =
@@ -291,7 +291,7 @@ void Access::check_login(Core& core, const char* protocol, const std::string& us
     });
   };
   if (is_token && !has_local_user(core, user)) return after_password(std::nullopt);
-  check_password(core, user, password, from, after_password);
+  check_password(core, user, password, from, std::move(after_password));
 }
 
 void Access::log_in(std::string user, std::string password, LoginOrigin from,

@@ -9,16 +9,21 @@ void LoginBook::note(const char* protocol, const LoginOrigin& from, const std::s
   LoginAttempts& sum = protocols_[protocol];
   sum.protocol = protocol;
   ++(succeeded ? sum.succeeded : sum.failed);
-  const auto key = std::tuple(std::string(protocol), from.address, name);
-  if (!sources_.contains(key) && sources_.size() >= kLoginSourcesMax) make_room();
-  const auto place = sources_.try_emplace(key).first;
+  auto key = std::tuple(std::string(protocol), from.address, name);
+  auto place = sources_.find(key);
+  if (place == sources_.end()) {
+    if (sources_.size() >= kLoginSourcesMax) make_room();
+    place = sources_.try_emplace(std::move(key)).first;
+    place->second.attempts.protocol = protocol;
+    place->second.attempts.address = from.address;
+    place->second.attempts.user = std::move(name);
+  }
   Source& source = place->second;
-  by_last_attempt_.erase(source.last);
-  source.last = ++count_;
-  by_last_attempt_.emplace(source.last, place);
-  source.attempts.protocol = protocol;
-  source.attempts.address = from.address;
-  source.attempts.user = std::move(name);
+  if (source.last == 0 || source.last != count_) {
+    by_last_attempt_.erase(source.last);
+    source.last = ++count_;
+    by_last_attempt_.emplace(source.last, place);
+  }
   ++(succeeded ? source.attempts.succeeded : source.attempts.failed);
 }
 

@@ -18,7 +18,9 @@ namespace {
 constexpr size_t kSaltBytes = 4;
 
 const EVP_MD* digest_of(std::string_view algorithm) {
-  if (algorithm == "rabbit_password_hashing_sha256" || algorithm.empty()) return EVP_sha256();
+  // OpenSSL would look the usual digest up again at each use, which takes longer than the sum.
+  static const EVP_MD* const kSha256 = EVP_MD_fetch(nullptr, "SHA256", nullptr);
+  if (algorithm == "rabbit_password_hashing_sha256" || algorithm.empty()) return kSha256;
   if (algorithm == "rabbit_password_hashing_sha512") return EVP_sha512();
   if (is_weak_algorithm(algorithm)) return EVP_md5();
   return nullptr;
