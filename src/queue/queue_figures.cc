@@ -1,5 +1,6 @@
 #include "tarrymq/queue/queue_figures.h"
 
+#include <cstring>
 #include <numeric>
 
 #include "tarrymq/runtime/invariant.h"
@@ -96,9 +97,17 @@ void QueueNumbers::count_stream_apart() {
 
 void QueueNumbers::add(const QueueNumbers& more) {
   // Totals run this for every queue. Unrolled, it has no branch on the kind.
+  using figure_cells::kLayout;
+  const auto add_cells = [&]<size_t Begin, size_t End> {
+    static constexpr std::array<uint64_t, End - Begin> kZeros{};
+    if (std::memcmp(&more.cells_[Begin], kZeros.data(), sizeof kZeros) == 0) return;
 #pragma GCC unroll 256
-  for (size_t i = 0; i < kKindOfCell.size(); ++i)
-    cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
+    for (size_t i = Begin; i < End; ++i)
+      cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
+  };
+  add_cells.operator()<0, kLayout.common_begin>();
+  add_cells.operator()<kLayout.common_begin, kLayout.common_end>();
+  add_cells.operator()<kLayout.common_end, kLayout.all>();
   if (more.cells_[figure_cells::first(Figure::next_offset)] == 0) return;  // It is no stream.
   for (const Figure figure : kFiguresOfBacklog)
     cells_[figure_cells::first(figure)] -= more.cells_[figure_cells::first(figure)];
@@ -140,9 +149,13 @@ inline uint64_t QueueFigures::load(size_t cell, const AllCells* rare) const {
 template <class Cells>
 Cells QueueFigures::load_first() const {
   const AllCells* rare = rare_.load(std::memory_order_acquire);
-  Cells cells;
-#pragma GCC unroll 256
-  for (size_t i = 0; i < cells.size(); ++i) cells[i] = load(i, rare);
+  Cells cells{};
+  constexpr size_t kCommonEnd =
+      std::min(figure_cells::kLayout.common_end, std::tuple_size_v<Cells>);
+  for (size_t i = 0; rare != nullptr && i < cells.size(); ++i)
+    cells[i] = (*rare)[i].load(std::memory_order_relaxed);
+#pragma GCC unroll 64
+  for (size_t i = kCommonBegin; i < kCommonEnd; ++i) cells[i] = load(i, nullptr);
   return cells;
 }
 
