@@ -12,8 +12,6 @@ find_package(CLI11 REQUIRED)
 find_package(tomlplusplus REQUIRED)
 find_package(absl REQUIRED)
 find_package(PkgConfig REQUIRED)
-pkg_check_modules(prometheus_core REQUIRED IMPORTED_TARGET prometheus-cpp-core)
-add_library(prometheus::core ALIAS PkgConfig::prometheus_core)
 # On Debian 13, pkg-config takes a minute to walk from RE2 through Abseil's libraries.
 find_library(RE2_LIBRARY re2 REQUIRED)
 add_library(re2::re2 UNKNOWN IMPORTED)

@@ -15,7 +15,7 @@ namespace {
 
 using NumberText = std::array<char, 32>;
 
-/// Formats a value as the Prometheus library does, with 16 significant digits.
+/// Formats a value with 16 significant digits.
 std::string_view metric_number(double value, NumberText& text) {
   char *const begin = text.data(), *const end = begin + text.size();
   // Nearly all values are integers, which are much faster to format.
@@ -24,14 +24,6 @@ std::string_view metric_number(double value, NumberText& text) {
     if (static_cast<double>(whole) == value) return {begin, std::to_chars(begin, end, whole).ptr};
   }
   return {begin, std::to_chars(begin, end, value, std::chars_format::general, 16).ptr};
-}
-
-std::string family_header(const MetricSeries& series) {
-  const char* type = series.type == prometheus::MetricType::Counter     ? "counter"
-                     : series.type == prometheus::MetricType::Histogram ? "histogram"
-                                                                        : "gauge";
-  return "# HELP " + series.name + ' ' + series.help + "\n# TYPE " + series.name + ' ' + type +
-         '\n';
 }
 
 /// Prometheus refuses a whole scrape for one value that is not UTF-8. Such a value therefore shows
@@ -81,7 +73,9 @@ class ScrapeWriter {
     SampleWriter out(series.name, text);
     series.add(row_++, out);
     if (has_header_ || text.size() == before) return;
-    text.insert(before, family_header(series));
+    std::string header;
+    write_family_header(header, series.name, series.help, series.type);
+    text.insert(before, header);
     has_header_ = true;
   }
 
@@ -96,8 +90,14 @@ Response metrics_response(std::string text) {
   return Response::text(std::move(text), "text/plain; version=0.0.4; charset=utf-8");
 }
 
-std::string metric_labels(
-    std::initializer_list<std::pair<std::string_view, std::string_view>> labels) {
+void write_family_header(std::string& text, std::string_view name, const char* help,
+                         MetricType type) {
+  constexpr std::string_view kTypes[] = {" counter\n", " gauge\n", " histogram\n"};
+  text.append("# HELP ").append(name).append(" ").append(help);
+  text.append("\n# TYPE ").append(name).append(kTypes[static_cast<size_t>(type)]);
+}
+
+std::string metric_labels(MetricLabels labels) {
   size_t size = 0;
   for (const auto& [name, value] : labels) size += name.size() + value.size() + 4;
   std::string text;
@@ -115,14 +115,21 @@ void SampleWriter::line(std::string_view suffix, std::string_view labels, double
   NumberText digits;
   const std::string_view number = metric_number(value, digits);
   const size_t before = text_.size();
-  text_.resize(before + name_.size() + suffix.size() + labels.size() + number.size() + 4);
-  char* at = std::ranges::copy(name_, text_.data() + before).out;
-  at = std::ranges::copy(suffix, at).out;
-  *at++ = '{';
-  at = std::ranges::copy(labels, at).out;
-  *at++ = '}';
-  *at++ = ' ';
-  *std::ranges::copy(number, at).out = '\n';
+  const size_t size = before + name_.size() + suffix.size() + labels.size() + number.size() + 4;
+  text_.resize_and_overwrite(size, [&](char* text, size_t) {
+    char* at = text + before;
+    at += name_.copy(at, name_.size());
+    at += suffix.copy(at, suffix.size());
+    if (!labels.empty()) {
+      *at++ = '{';
+      at += labels.copy(at, labels.size());
+      *at++ = '}';
+    }
+    *at++ = ' ';
+    at += number.copy(at, number.size());
+    *at++ = '\n';
+    return static_cast<size_t>(at - text);
+  });
 }
 
 void SampleWriter::histogram(std::string_view labels, std::span<const double> bounds,
@@ -130,7 +137,7 @@ void SampleWriter::histogram(std::string_view labels, std::span<const double> bo
   const uint64_t count = std::accumulate(counts.begin(), counts.end(), uint64_t{0});
   line("_count", labels, static_cast<double>(count));
   line("_sum", labels, sum);
-  std::string with_bound = std::string(labels) + ",le=\"";
+  std::string with_bound = std::string(labels) + (labels.empty() ? "le=\"" : ",le=\"");
   const size_t shared = with_bound.size();
   uint64_t so_far = 0;
   for (size_t i = 0; i < counts.size(); ++i) {

@@ -1,7 +1,5 @@
 #pragma once
 
-#include <prometheus/metric_type.h>
-
 #include <cstdint>
 #include <functional>
 #include <initializer_list>
@@ -13,16 +11,20 @@
 
 #include "http/server/message.h"
 
-// Metrics with a sample for each of many objects. 100,000 queues have 200 MB of them, so they are
-// formatted here instead of by the Prometheus library, and sent in pieces.
+// Prometheus' text format. 100,000 queues have 200 MB of samples, so these are sent in pieces.
 namespace tarry::http {
+
+enum class MetricType : uint8_t { counter, gauge, histogram };
+/// Appends the two lines that begin a family.
+void write_family_header(std::string& text, std::string_view name, const char* help,
+                         MetricType type);
 
 /// The answer that a scrape gets.
 Response metrics_response(std::string text);
 
+using MetricLabels = std::initializer_list<std::pair<std::string_view, std::string_view>>;
 /// Returns labels as a sample has them, without the braces: vhost="/",queue="orders".
-std::string metric_labels(
-    std::initializer_list<std::pair<std::string_view, std::string_view>> labels);
+std::string metric_labels(MetricLabels labels);
 
 /// Appends the samples of one family to a text. `labels` come from metric_labels().
 class SampleWriter {
@@ -45,7 +47,7 @@ class SampleWriter {
 struct MetricSeries {
   std::string name;
   const char* help;  // static
-  prometheus::MetricType type;
+  MetricType type;
   size_t rows;  // how many objects there are
   /// Writes the samples of one object: one, none, or several. It holds what it refers to.
   std::function<void(size_t row, SampleWriter& out)> add;

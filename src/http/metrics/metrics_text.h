@@ -1,13 +1,12 @@
 #pragma once
 
-#include <initializer_list>
 #include <string>
 #include <string_view>
 #include <unordered_map>
 #include <utility>
 #include <vector>
 
-#include <prometheus/metric_family.h>
+#include "http/metrics/metrics_series.h"
 
 namespace tarry::http {
 
@@ -15,7 +14,7 @@ namespace tarry::http {
 /// keep together.
 class MetricsText {
  public:
-  using Labels = std::initializer_list<std::pair<const char*, std::string_view>>;
+  using Labels = MetricLabels;
 
   void counter(const std::string& name, const char* help, double value, Labels labels = {});
   void gauge(const std::string& name, const char* help, double value, Labels labels = {});
@@ -26,10 +25,9 @@ class MetricsText {
   std::string text() const;
 
  private:
-  prometheus::ClientMetric& add(const std::string& name, const char* help,
-                                prometheus::MetricType type, Labels labels);
+  SampleWriter family(const std::string& name, const char* help, MetricType type);
 
-  std::vector<prometheus::MetricFamily> families_;
+  std::vector<std::string> families_;
   std::unordered_map<std::string, size_t> places_;
 };
 

@@ -49,8 +49,7 @@ class ObjectSnapshot {
     const size_t width = selected_.size();
     for (size_t column = 0; column < width; ++column) {
       const ObjectMetric<Object>& metric = *selected_[column];
-      const auto type =
-          metric.is_counter() ? prometheus::MetricType::Counter : prometheus::MetricType::Gauge;
+      const auto type = metric.is_counter() ? MetricType::counter : MetricType::gauge;
       out.push_back({prefix + metric.name, metric.help, type, rows_->labels.size(),
                      [rows = rows_, width, column](size_t row, SampleWriter& samples) {
                        samples.sample(rows->labels[row],

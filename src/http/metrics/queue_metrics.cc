@@ -30,10 +30,9 @@ std::vector<std::string> metric_names(const FigureRow& row, const MetricSelectio
   return names;
 }
 
-prometheus::MetricType metric_type(const FigureRow& row) {
-  if (row.shape == FigureShape::histogram) return prometheus::MetricType::Histogram;
-  return row.kind == FigureKind::counter ? prometheus::MetricType::Counter
-                                         : prometheus::MetricType::Gauge;
+MetricType metric_type(const FigureRow& row) {
+  if (row.shape == FigureShape::histogram) return MetricType::histogram;
+  return row.kind == FigureKind::counter ? MetricType::counter : MetricType::gauge;
 }
 
 /// Prometheus expects durations in seconds.
@@ -215,8 +214,7 @@ MetricSeries series_of(const std::shared_ptr<const QueueSnapshot>& queues, const
 MetricSeries queue_info_series(const std::shared_ptr<const QueueSnapshot>& queues,
                                const MetricSelection& selection) {
   return {selection.rabbitmq_prefix() + "queue_info", "The type of the queue, as a label",
-          prometheus::MetricType::Gauge, queues->labels.size(),
-          [queues](size_t i, SampleWriter& out) {
+          MetricType::gauge, queues->labels.size(), [queues](size_t i, SampleWriter& out) {
             out.sample(std::string(queues->labels[i])
                            .append(",queue_type=\"rabbit_")
                            .append(queue_type_name(queues->types[i]))

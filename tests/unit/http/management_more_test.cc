@@ -504,9 +504,9 @@ TEST(ShovelMove, WhatAsksForMoreIsNoMove) {
 // -- Metrics of many objects
 
 using http::MetricSeries;
+using http::MetricType;
 using http::SampleWriter;
 using http::send_metrics;
-using prometheus::MetricType;
 
 /// Runs an answer to its end; how many slices it took. None may make more than `slice_max` samples.
 struct SlicedAnswer {
@@ -541,7 +541,7 @@ struct SlicedAnswer {
 };
 
 MetricSeries counted(std::string name, size_t rows, size_t& made) {
-  return {std::move(name), "Help", MetricType::Gauge, rows, [&made](size_t row, SampleWriter& out) {
+  return {std::move(name), "Help", MetricType::gauge, rows, [&made](size_t row, SampleWriter& out) {
             ++made;
             out.sample(http::metric_labels({{"queue", "q" + std::to_string(row)}}),
                        static_cast<double>(row));
@@ -572,7 +572,7 @@ TEST(MetricSeries, WhatIsLongLeavesTheThreadToOthersInBetween) {
 
 TEST(MetricSeries, ASeriesWithoutSamplesIsLeftOut) {
   size_t made = 0;
-  MetricSeries none{"none", "Help", MetricType::Counter, 10'000,
+  MetricSeries none{"none", "Help", MetricType::counter, 10'000,
                     [&made](size_t, SampleWriter&) { ++made; }};
   const SlicedAnswer run("", {none, counted("b", 0, made)}, made, 4'000);
   EXPECT_EQ(run.body, "");
@@ -583,7 +583,7 @@ TEST(MetricSeries, ASeriesWithoutSamplesIsLeftOut) {
 TEST(MetricSeries, TheLinesOfAHistogramCount) {
   size_t made = 0;
   const MetricSeries lag{
-      "lag", "Help", MetricType::Histogram, 2'000, [&made](size_t, SampleWriter& out) {
+      "lag", "Help", MetricType::histogram, 2'000, [&made](size_t, SampleWriter& out) {
         ++made;
         out.histogram("queue=\"orders\"", std::vector<double>(39), std::vector<uint64_t>(40), 0);
       }};
