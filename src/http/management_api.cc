@@ -20,10 +20,10 @@ namespace {
 
 /// With the challenge that clients wait for, but not for a script of our own pages: a browser would
 /// open its own dialog and remember what is typed there.
-Response unauthorised(const Request& head, std::string_view hint = {}) {
+Response unauthorised(const std::string& fetch_site, std::string_view hint = {}) {
   Response response = Response::error(
       401, "not_authorised", hint.empty() ? "Login failed" : "Login failed." + std::string(hint));
-  if (head.fetch_site == "same-origin") return response;
+  if (fetch_site == "same-origin") return response;
   // RabbitMQ's realm: libraries (Perl's LWP) keep a password for that name.
   response.headers.emplace_back("WWW-Authenticate",
                                 "Basic realm=\"RabbitMQ Management\", charset=\"UTF-8\"");
@@ -191,6 +191,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
     return done(std::move(response), {});
   }
   head.captures = std::move(match.captures);
+  head.route = match.route;
   head.may_be_large = match.route->is_large;
   if (comes_from_another_site(head)) {
     return done(
@@ -203,15 +204,15 @@ void ManagementApi::admit(Request& head, Admitted done) {
     return secret_login_->admit(head, done);
   std::optional<std::string> vhost;
   if (match.route->vhost_capture) vhost = head.captures.at(*match.route->vhost_capture);
-  const auto let_in = [this, done, route = match.route, vhost,
-                       address = head.peer_host](Caller caller) {
+  const auto let_in = [this, route = match.route, vhost, address = head.peer_host](
+                          const Admitted& then, Caller caller) {
     auto forbidden = route_refusal(context_, *route, vhost, caller, address);
-    done(std::move(forbidden), std::move(caller));
+    then(std::move(forbidden), std::move(caller));
   };
   // The cookie comes first, because a proxy may add a password.
   if (const std::string id = page_session_of(context_, head); !id.empty()) {
     return context_.oauth->check_session(id, [done, let_in](const TokenCheck& check) {
-      if (check.grant) return let_in({check.grant->user, check.grant->tags, check.grant});
+      if (check.grant) return let_in(done, {check.grant->user, check.grant->tags, check.grant});
       done(Response::error(401, "not_authorised", check.problem), {});
     });
   }
@@ -227,15 +228,16 @@ void ManagementApi::admit(Request& head, Admitted done) {
           "Basic base64(user:password)",
           head.peer_host);
     }
-    return done(unauthorised(head), {});
+    return done(unauthorised(head.fetch_site), {});
   }
   const LoginOrigin from{head.peer_host, head.peer_loopback,
                          local_names_.contains(head.host, head.via_node) ? "" : head.host};
-  const Response refusal = unauthorised(head, refusal_hint(credentials->second, from));
+  const std::string hint(refusal_hint(credentials->second, from));
   context_.broker.users->log_in(
       std::move(credentials->first), std::move(credentials->second), from,
-      [done, let_in, refusal](std::optional<UserInfo> user) {
-        user ? let_in({user->name, user->tags, user->token}) : done(refusal, {});
+      [done = std::move(done), let_in, hint, site = head.fetch_site](std::optional<UserInfo> user) {
+        user ? let_in(done, {std::move(user->name), std::move(user->tags), user->token})
+             : done(unauthorised(site, hint), {});
       });
 }
 
@@ -273,8 +275,7 @@ bool ManagementApi::count_change(Request& request) {
 
 void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder) {
   constexpr size_t kQuickBodyBytesMax = 256 << 10;  // Parsing this takes a few milliseconds.
-  const Route* route = router_.match(request->method, request->segments).route;
-  request->route = route;
+  const Route* route = request->route;
   if (const std::string& name = route->query_capture; !name.empty()) {
     // A further parameter may be the rest of a name whose & was not encoded.
     const QueryPairs query = std::exchange(request->query, {});

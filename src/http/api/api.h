@@ -65,8 +65,8 @@ class ManagementApi final : public Api {
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
   Changes served_{context_, router_};
-  WorkerPool listing_workers_{2},
-      bulk_worker_{1};  // They use the members above, so they end first.
+  WorkerPool listing_workers_{2, WorkerPool::Help::of_server},
+      bulk_worker_{1, WorkerPool::Help::none};  // They use the members above, so they end first.
 };
 
 /// Gives `then` the answer of GET /api/attention.

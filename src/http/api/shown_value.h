@@ -30,7 +30,8 @@ class ShownValues {
 
  private:
   const Router& router_;
-  WorkerPool reader_{1};  // With a thread of its own, a change waits for nobody's listing.
+  // With a thread of its own, a change waits for nobody's listing.
+  WorkerPool reader_{1, WorkerPool::Help::of_server};
 };
 
 }  // namespace tarry::http

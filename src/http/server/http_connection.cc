@@ -3,9 +3,7 @@
 #include <poll.h>
 
 #include <algorithm>
-#include <boost/asio/write.hpp>
-#include <boost/beast/http/read.hpp>
-#include <sstream>
+#include <boost/beast/http/status.hpp>
 
 #include "tarrymq/io/proxy_header.h"
 #include "tarrymq/runtime/limit_hits.h"
@@ -66,30 +64,67 @@ bool holds_proxy_header(const beast::flat_buffer& buffer) {
   return bytes.size() >= kTelling && begins_like_proxy_header(bytes);
 }
 
-template <class Message>
-std::string field(const Message& message, std::string_view name) {
-  return std::string(message[name]);
+/// Copies the fields that handlers read. If one is repeated, the first counts.
+void read_fields(const bhttp::request_header<>& head, Request& request) {
+  static constexpr std::pair<std::string_view, std::string Request::*> kKept[] = {
+      {"Host", &Request::host},
+      {"Authorization", &Request::authorization},
+      {"Content-Type", &Request::content_type},
+      {"User-Agent", &Request::user_agent},
+      {"Origin", &Request::origin},
+      {"Sec-Fetch-Site", &Request::fetch_site},
+      {"X-Reason", &Request::close_reason},
+      {"X-Vhost", &Request::scope_vhost},
+      {"If-Match", &Request::if_match},
+      {"If-None-Match", &Request::if_none_match},
+      {"Tarry-Confirm", &Request::confirm}};
+  static constexpr std::string_view kOfProxies[] = {
+      "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"};
+  for (const auto& line : head) {
+    const std::string_view name = line.name_string(), value = line.value();
+    const auto is = [name](std::string_view other) {
+      return name.size() == other.size() && beast::iequals(name, other);
+    };
+    for (const auto& [kept, member] : kKept) {
+      if (is(kept) && (request.*member).empty()) request.*member = value;
+    }
+    if (is("Cookie")) request.cookies.append(value).append(";");
+    if (is("Prefer") && value == "etag") request.prefers_etag = true;
+    // A proxy on this machine does not make its clients local.
+    if (std::ranges::any_of(kOfProxies, is)) request.peer_loopback = false;
+  }
 }
 
-/// The answer's header, the same for HEAD and the rest.
-template <class Answer>
-void fill_header(Answer& out, const Response& response, bool keep_alive, uint32_t hsts_s) {
-  out.version(11);
-  out.result(static_cast<unsigned>(response.status));
-  out.set(bhttp::field::server, "TarryMQ");
-  if (!response.content_type.empty()) out.set(bhttp::field::content_type, response.content_type);
-  out.set("X-Content-Type-Options", "nosniff");
-  out.set("X-Frame-Options", "DENY");
-  out.set("Referrer-Policy", "no-referrer");
-  out.set("Cross-Origin-Resource-Policy", "same-origin");
-  out.set(bhttp::field::cache_control, "no-store");
-  out.set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'");
-  if (hsts_s > 0) out.set("Strict-Transport-Security", "max-age=" + std::to_string(hsts_s));
-  for (const auto& [name, value] : response.headers) {
-    if (value.size() > kFieldBytesMax) continue;
-    name == "Set-Cookie" ? out.insert(name, value) : out.set(name, value);
+/// Returns the header of an answer, without the fields that frame its body. Beast's serializer
+/// would take as long as all the rest of a small request.
+std::string header_of(const Response& response, uint32_t hsts_s) {
+  static constexpr std::pair<std::string_view, std::string_view> kUsual[] = {
+      {"Server", "TarryMQ"},
+      {"X-Content-Type-Options", "nosniff"},
+      {"X-Frame-Options", "DENY"},
+      {"Referrer-Policy", "no-referrer"},
+      {"Cross-Origin-Resource-Policy", "same-origin"},
+      {"Cache-Control", "no-store"},
+      {"Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'"}};
+  std::string text;
+  text.reserve(512);
+  const std::string_view reason =
+      bhttp::obsolete_reason(static_cast<bhttp::status>(response.status));
+  text.append("HTTP/1.1 ").append(std::to_string(response.status)).append(" ").append(reason);
+  const auto add = [&text](std::string_view name, std::string_view value) {
+    text.append("\r\n").append(name).append(": ").append(value);
+  };
+  for (const auto& [name, value] : kUsual) {
+    if (std::ranges::none_of(response.headers, [&](const auto& own) { return own.first == name; }))
+      add(name, value);
   }
-  out.keep_alive(keep_alive);
+  if (!response.content_type.empty()) add("Content-Type", response.content_type);
+  if (hsts_s > 0) add("Strict-Transport-Security", "max-age=" + std::to_string(hsts_s));
+  for (const auto& [name, value] : response.headers) {
+    if (value.size() <= kFieldBytesMax && value.find_first_of("\r\n") == std::string::npos)
+      add(name, value);
+  }
+  return text += "\r\n";
 }
 
 }  // namespace
@@ -99,7 +134,7 @@ struct HttpConnection::Reply final : Responder::Sink {
   explicit Reply(std::shared_ptr<HttpConnection> c) : connection(std::move(c)) {}
   void deliver(Response response) override {
     auto& core = *connection->core_;
-    core.post([to = std::move(connection), r = std::move(response)]() mutable {
+    core.post_step([to = std::move(connection), r = std::move(response)]() mutable {
       to->respond(std::move(r));
     });
   }
@@ -112,8 +147,7 @@ struct HttpConnection::Reply final : Responder::Sink {
   std::shared_ptr<HttpConnection> connection;
 };
 
-HttpConnection::HttpConnection(asio::ip::tcp::socket socket, std::shared_ptr<Core> core,
-                               const TlsContext* tls)
+HttpConnection::HttpConnection(Socket socket, std::shared_ptr<Core> core, const TlsContext* tls)
     : core_(std::move(core)),
       stream_(std::move(socket), tls, core_->handshakes),
       buffer_(core_->settings.header_bytes_max + (64u << 10)),
@@ -122,8 +156,8 @@ HttpConnection::HttpConnection(asio::ip::tcp::socket socket, std::shared_ptr<Cor
   (void)stream_.socket().set_option(asio::ip::tcp::no_delay(true), ignored);
 }
 
-void HttpConnection::begin(asio::ip::tcp::socket socket, std::shared_ptr<Core> core,
-                           const TlsContext* tls, const PassedClient* passed) {
+void HttpConnection::begin(Socket socket, std::shared_ptr<Core> core, const TlsContext* tls,
+                           const PassedClient* passed) {
   auto* made = new HttpConnection(std::move(socket), core, tls);
   core->connections.insert(made);
   const std::shared_ptr<HttpConnection> connection(
@@ -143,7 +177,7 @@ void HttpConnection::start(const PassedClient* passed) {
   const Networks* sources = core_->settings.proxy_sources;
   // The node that accepted a passed client has already read its PROXY header.
   if (passed != nullptr || sources == nullptr || !sources->contains(peer)) return begin_http();
-  stream_.expires_after(Milliseconds(core_->settings.header_timeout_ms));
+  expire_after(Milliseconds(core_->settings.header_timeout_ms));
   read_proxy_header();
 }
 
@@ -184,7 +218,7 @@ void HttpConnection::begin_http() {
 }
 
 void HttpConnection::shake_hands() {
-  stream_.expires_after(Milliseconds(core_->settings.header_timeout_ms));
+  expire_after(Milliseconds(core_->settings.header_timeout_ms));
   stream_.async_handshake([self = shared_from_this()](error_code ec) {
     if (!ec) return self->wait_for_request();
     // Clients that go away in the middle (a browser that asks its user first) are no news.
@@ -201,7 +235,7 @@ void HttpConnection::wait_for_request() {
   if (core_->stopping) return abort();
   keeps_us_waiting();
   if (buffer_.size() > 0) return read_head();
-  stream_.expires_after(Milliseconds(core_->settings.idle_timeout_ms));
+  expire_after(Milliseconds(core_->settings.idle_timeout_ms));
   stream_.async_read_some(buffer_.prepare(4096),
                           [self = shared_from_this()](error_code ec, size_t n) {
                             if (ec) return self->abort();
@@ -215,7 +249,7 @@ void HttpConnection::read_head() {
   parser_.emplace();
   parser_->header_limit(core_->settings.header_bytes_max);
   parser_->body_limit(core_->settings.body_bytes_max);
-  stream_.expires_after(Milliseconds(core_->settings.header_timeout_ms));
+  expire_after(Milliseconds(core_->settings.header_timeout_ms));
   parse_head(0);
 }
 
@@ -249,9 +283,6 @@ void HttpConnection::refuse_malformed(error_code ec) {
         413, "body_too_large",
         "the request's body is larger than " + std::to_string(body_bytes_max()) +
             (lowered ? " bytes, the most that memory_limit_bytes allows" : " bytes")));
-  }
-  if (ec == beast::error::timeout) {
-    return abort();  // the stream is closed already
   }
   if (ec.category() == bhttp::make_error_code(bhttp::error::bad_method).category() &&
       ec != bhttp::error::end_of_stream && ec != bhttp::error::partial_message) {
@@ -306,34 +337,17 @@ void HttpConnection::on_head(error_code ec) {
   request_->segments = std::move(target->segments);
   request_->query = std::move(target->query);
   request_->last_segment_as_sent = std::move(target->last_segment_as_sent);
-  // The host of an absolute URI takes the place of the Host header (RFC 9112, 3.2.2).
-  request_->host = target->authority.empty() ? field(message, "Host") : target->authority;
-  request_->origin = field(message, "Origin");
-  request_->fetch_site = field(message, "Sec-Fetch-Site");
-  request_->authorization = field(message, "Authorization");
-  request_->content_type = field(message, "Content-Type");
-  request_->close_reason = field(message, "X-Reason");
-  request_->scope_vhost = field(message, "X-Vhost");
-  request_->if_match = field(message, "If-Match");
-  request_->if_none_match = field(message, "If-None-Match");
-  request_->confirm = field(message, "Tarry-Confirm");
-  request_->prefers_etag = field(message, "Prefer") == "etag";
-  request_->user_agent = field(message, "User-Agent");
-  for (auto [line, end] = message.equal_range(bhttp::field::cookie); line != end; ++line)
-    request_->cookies.append(std::string_view(line->value())).append(";");
   request_->peer_host = peer_host_;
-  // A proxy on this machine does not make its clients local.
-  constexpr std::array kProxyFields{
-      "Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-IP"};
-  request_->peer_loopback = peer_loopback_ && std::ranges::none_of(kProxyFields, [&](auto name) {
-                              return message.count(name) > 0;
-                            });
+  request_->peer_loopback = peer_loopback_;
+  read_fields(message, *request_);
+  // The host of an absolute URI takes the place of the Host header (RFC 9112, 3.2.2).
+  if (!target->authority.empty()) request_->host = std::move(target->authority);
   request_->via_node = via_node_;
-  stream_.expires_never();
+  deadline_ = Time::max();
   core_->api.admit(
       *request_, [self = shared_from_this()](std::optional<Response> refusal, Caller caller) {
         auto& core = *self->core_;
-        core.post([self, refusal = std::move(refusal), caller = std::move(caller)]() mutable {
+        core.post_step([self, refusal = std::move(refusal), caller = std::move(caller)]() mutable {
           self->on_admitted(std::move(refusal), std::move(caller));
         });
       });
@@ -393,38 +407,47 @@ bool HttpConnection::reserve_body() {
 void HttpConnection::release_body() { core_->body_bytes_reserved -= std::exchange(reserved_, 0); }
 
 void HttpConnection::send_continue() {
-  continue_ = {};
-  continue_.version(11);
-  continue_.result(bhttp::status::continue_);
+  constexpr std::string_view kContinue = "HTTP/1.1 100 Continue\r\n\r\n";
   keeps_us_waiting();
-  stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
-  bhttp::async_write(stream_, continue_, [self = shared_from_this()](error_code ec, size_t) {
-    if (ec) return self->abort();
-    self->read_body();
-  });
+  expire_after(Milliseconds(core_->settings.body_timeout_ms));
+  stream_.async_write({asio::buffer(kContinue)},
+                      [self = shared_from_this()](error_code ec, size_t) {
+                        if (ec) return self->abort();
+                        self->read_body();
+                      });
 }
 
 void HttpConnection::read_body() {
+  error_code ec;
+  while (!parser_->is_done() && buffer_.size() > 0 && !ec)
+    buffer_.consume(parser_->put(buffer_.data(), ec));
+  if (ec && ec != bhttp::error::need_more) return on_body(ec);
   if (parser_->is_done()) return on_body({});
+  const size_t room = buffer_.max_size() - buffer_.size();
+  if (room == 0) return on_body(bhttp::error::buffer_overflow);
   keeps_us_waiting();
-  stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
-  bhttp::async_read_some(stream_, buffer_, *parser_,
-                         [self = shared_from_this()](error_code ec, size_t) {
-                           if (ec) return self->on_body(ec);
-                           self->read_body();
-                         });
+  expire_after(Milliseconds(core_->settings.body_timeout_ms));
+  const uint64_t wanted =
+      std::max<uint64_t>(parser_->content_length_remaining().value_or(room), 512);
+  stream_.async_read_some(buffer_.prepare(std::min<uint64_t>(room, wanted)),
+                          [self = shared_from_this()](error_code failure, size_t n) {
+                            if (failure) return self->abort();
+                            self->buffer_.commit(n);
+                            self->read_body();
+                          });
 }
 
 void HttpConnection::on_body(error_code ec) {
   keeps_us_waiting_no_more();
   if (ec) return refuse_malformed(ec);
-  stream_.expires_never();
+  deadline_ = Time::max();
   if (refusal_) return respond(std::move(*refusal_));
   request_->body = std::move(parser_->get().body());
   core_->api.serve(request_, Responder(std::make_shared<Reply>(shared_from_this())));
 }
 
 void HttpConnection::respond_after_delay(Response response) {
+  deadline_ = Time::max();
   keeps_us_waiting();  // so that it makes room for a new connection if there are too many
   delay_.emplace(core_->io, Milliseconds(std::exchange(response.delay_ms, 0)));
   delay_->async_wait(
@@ -434,64 +457,55 @@ void HttpConnection::respond_after_delay(Response response) {
 }
 
 void HttpConnection::respond(Response response) {
-  if (in_pieces_) return response.status == 200 ? write_piece(std::move(response), "") : abort();
+  if (in_pieces_) return response.status == 200 ? write_piece(std::move(response)) : abort();
   if (response.delay_ms > 0 && stream_.socket().is_open())
     return respond_after_delay(std::move(response));
   request_.reset();
   release_body();
   keep_alive_ = keep_alive_ && !core_->stopping && (knows_chunks_ || !response.rest);
   write_time_left_ = Milliseconds(core_->settings.body_timeout_ms);
-  answer_ = {};
-  fill_header(answer_, response, keep_alive_, stream_.has_tls() ? core_->settings.hsts_s : 0);
-  if (response.rest)
-    answer_.chunked(knows_chunks_);
-  else if (response.status != 204)
-    answer_.content_length(response.body.size());
-  if (head_only_ || response.rest) {
-    std::ostringstream header;
-    header << answer_.base();
-    in_pieces_ = !head_only_;
-    return write_piece(head_only_ ? Response() : std::move(response), header.str());
-  }
-  answer_.body() = std::move(response.body);
-  keeps_us_waiting();
-  stream_.expires_after(Milliseconds(core_->settings.body_timeout_ms));
-  bhttp::async_write(stream_, answer_,
-                     [self = shared_from_this()](error_code ec, size_t) { self->on_written(ec); });
+  before_body_ = header_of(response, stream_.has_tls() ? core_->settings.hsts_s : 0);
+  if (!keep_alive_) before_body_ += "Connection: close\r\n";
+  if (response.rest && knows_chunks_) before_body_ += "Transfer-Encoding: chunked\r\n";
+  if (!response.rest && response.status != 204)
+    before_body_.append("Content-Length: ").append(std::to_string(response.body.size())) += "\r\n";
+  before_body_ += "\r\n";
+  in_pieces_ = response.rest && !head_only_;
+  write_piece(head_only_ ? Response() : std::move(response));
 }
 
 /// The client has body_timeout_ms for all pieces together, not counting the time to make them.
-void HttpConnection::write_piece(Response piece, std::string before) {
-  const bool chunked = in_pieces_ && knows_chunks_, framed = chunked && !piece.body.empty();
+void HttpConnection::write_piece(Response piece) {
   rest_ = std::move(piece.rest);
-  piece_ = std::move(before);
-  piece_.reserve(piece_.size() + piece.body.size() + 32);
-  if (framed) piece_ += fmt::format("{:x}\r\n", piece.body.size());
-  piece_ += piece.body;
-  if (framed) piece_ += "\r\n";
-  if (chunked && !rest_) piece_ += "0\r\n\r\n";
+  body_ = std::move(piece.body);
+  std::string_view after_body;
+  if (in_pieces_ && knows_chunks_) {
+    after_body = rest_ ? "\r\n" : "\r\n0\r\n\r\n";
+    if (body_.empty())
+      after_body.remove_prefix(2);
+    else
+      before_body_ += fmt::format("{:x}\r\n", body_.size());
+  }
   keeps_us_waiting();
-  stream_.expires_after(std::chrono::ceil<Milliseconds>(write_time_left_));
-  asio::async_write(
-      stream_, asio::buffer(piece_),
-      [self = shared_from_this(), began = std::chrono::steady_clock::now()](error_code ec, size_t) {
-        self->write_time_left_ -= std::chrono::steady_clock::now() - began;
-        self->on_piece_written(ec);
-      });
+  expire_after(write_time_left_);
+  stream_.async_write(
+      {asio::buffer(before_body_), asio::buffer(body_), asio::buffer(after_body)},
+      [self = shared_from_this()](error_code ec, size_t) { self->on_piece_written(ec); });
 }
 
 /// Each piece is made only when the socket has taken the one before it.
 void HttpConnection::on_piece_written(error_code ec) {
-  std::string().swap(piece_);
+  before_body_.clear();
+  std::string().swap(body_);  // An idle connection must not keep its last answer.
   const auto rest = std::exchange(rest_, nullptr);
-  if (ec || !rest) return on_written(ec);
+  if (ec) return abort();
+  if (!rest) return on_written();
+  write_time_left_ = std::exchange(deadline_, Time::max()) - Time::clock::now();
   keeps_us_waiting_no_more();
   rest(Responder(std::make_shared<Reply>(shared_from_this())));
 }
 
-void HttpConnection::on_written(error_code ec) {
-  if (ec) return abort();
-  std::string().swap(answer_.body());  // an idle connection must not keep its last response
+void HttpConnection::on_written() {
   in_pieces_ = false;
   give_up_place();
   if (!keep_alive_) return close_gently();
@@ -514,29 +528,41 @@ void HttpConnection::abort() {
   keeps_us_waiting_no_more();
   error_code ignored;  // closing what is closed is no news
   (void)stream_.socket().shutdown(asio::ip::tcp::socket::shutdown_both, ignored);
-  stream_.close();
+  (void)stream_.socket().close(ignored);
   if (delay_) delay_->cancel();
   if (held_place_) abandoned_ = true;
   give_up_place();
 }
 
 void HttpConnection::give_up_place() {
-  hang_up_check_.reset();
+  hang_up_check_ = Time::max();
   held_place_.reset();
 }
 
 /// A client that has only ended its own direction looks like one that has left. The first check
 /// therefore comes late enough for most answers.
 void HttpConnection::watch_for_hang_up() {
-  hang_up_check_.emplace(core_->io, Milliseconds(core_->settings.hang_up_check_ms));
-  hang_up_check_->async_wait([self = shared_from_this()](error_code ec) {
-    if (ec || !self->held_place_) return;
+  hang_up_check_ = Time::clock::now() + Milliseconds(core_->settings.hang_up_check_ms);
+  core_->check_at(hang_up_check_);
+}
+
+void HttpConnection::expire_after(Time::duration time) {
+  deadline_ = Time::clock::now() + time;
+  core_->check_at(deadline_);
+}
+
+Time HttpConnection::check(Time now) {
+  if (deadline_ <= now) {
+    deadline_ = Time::max();
+    abort();
+  } else if (hang_up_check_ <= now) {
+    hang_up_check_ = now + Milliseconds(core_->settings.hang_up_check_ms);
     // Once the answer has begun, a client that has left resets the connection.
-    const bool begun = !self->request_;
-    pollfd state{self->stream_.socket().native_handle(), begun ? short{0} : short{POLLRDHUP}, 0};
-    if (state.fd < 0 || ::poll(&state, 1, 0) > 0) return self->abort();
-    self->watch_for_hang_up();
-  });
+    const bool begun = !request_;
+    pollfd state{stream_.socket().native_handle(), begun ? short{0} : short{POLLRDHUP}, 0};
+    if (state.fd < 0 || ::poll(&state, 1, 0) > 0) abort();
+  }
+  return std::min(deadline_, hang_up_check_);
 }
 
 void HttpConnection::keeps_us_waiting() {
@@ -554,7 +580,7 @@ void HttpConnection::keeps_us_waiting_no_more() {
 
 void HttpConnection::close_gently() {
   if (!stream_.has_tls()) return end_gently();
-  stream_.expires_after(Milliseconds(1000));
+  expire_after(Milliseconds(1000));
   stream_.async_shutdown([self = shared_from_this()](error_code) {
     self->end_gently();
   });  // an answer is not owed to us
@@ -567,7 +593,7 @@ void HttpConnection::end_gently() {
   error_code ec;
   (void)stream_.socket().shutdown(asio::ip::tcp::socket::shutdown_send, ec);
   if (ec) return abort();
-  stream_.expires_after(Milliseconds(1000));
+  expire_after(Milliseconds(1000));
   throw_away();
 }
 

@@ -1,16 +1,17 @@
 #include "http/server/http_stream.h"
 
 #include <boost/asio/ssl/stream.hpp>
+#include <boost/asio/write.hpp>
 #include <new>
 
 namespace tarry::http {
 
 /// The socket as the TLS stream sees it.
 struct HttpStream::SocketBelowTls {
-  using executor_type = Plain::executor_type;
-  using lowest_layer_type = Plain::socket_type;
+  using executor_type = Socket::executor_type;
+  using lowest_layer_type = Socket::lowest_layer_type;
 
-  executor_type get_executor() noexcept { return owner.get_executor(); }
+  executor_type get_executor() noexcept { return owner.socket().get_executor(); }
   lowest_layer_type& lowest_layer() noexcept { return owner.socket(); }
 
   template <class Handler>
@@ -21,7 +22,14 @@ struct HttpStream::SocketBelowTls {
   }
   template <class Handler>
   void async_write_some(boost::asio::const_buffer buffer, Handler&& handler) {
-    owner.plain_.async_write_some(std::vector{buffer}, copyable(std::forward<Handler>(handler)));
+    owner.socket().async_write_some(buffer, copyable(std::forward<Handler>(handler)));
+  }
+
+  /// The handlers of Asio can only be moved, which std::function does not allow.
+  template <class Handler>
+  static Transferred copyable(Handler&& handler) {
+    return [kept = std::make_shared<std::decay_t<Handler>>(std::forward<Handler>(handler))](
+               boost::system::error_code ec, size_t n) { (*kept)(ec, n); };
   }
 
   /// TLS computes the next step of a handshake as soon as it gets the bytes, so they wait for a
@@ -58,9 +66,8 @@ struct HttpStream::Tls {
   boost::asio::ssl::stream<SocketBelowTls&> stream;
 };
 
-HttpStream::HttpStream(boost::asio::ip::tcp::socket socket, const TlsContext* context,
-                       HandshakeTurns& turns)
-    : plain_(std::move(socket)) {
+HttpStream::HttpStream(Socket socket, const TlsContext* context, HandshakeTurns& turns)
+    : socket_(std::move(socket)) {
   if (context != nullptr) tls_ = std::make_unique<Tls>(*this, *context, turns);
 }
 
@@ -77,18 +84,19 @@ void HttpStream::async_handshake(Done done) {
 void HttpStream::async_shutdown(Done done) { tls_->stream.async_shutdown(std::move(done)); }
 
 void HttpStream::async_read_raw(boost::asio::mutable_buffer buffer, Transferred done) {
-  plain_.async_read_some(buffer, std::move(done));
+  socket_.async_read_some(buffer, std::move(done));
 }
 
-void HttpStream::read_some(boost::asio::mutable_buffer buffer, Transferred done) {
+void HttpStream::async_read_some(boost::asio::mutable_buffer buffer, Transferred done) {
   if (tls_) return tls_->stream.async_read_some(buffer, std::move(done));
   async_read_raw(buffer, std::move(done));
 }
 
-void HttpStream::write_some(const std::vector<boost::asio::const_buffer>& buffers,
-                            Transferred done) {
-  if (tls_) return tls_->stream.async_write_some(buffers, std::move(done));
-  plain_.async_write_some(buffers, std::move(done));
+void HttpStream::async_write(const Parts& parts, Transferred done) {
+  if (tls_) return boost::asio::async_write(tls_->stream, parts, std::move(done));
+  // By default Asio offers the kernel only 64 KiB at a time.
+  const auto all_at_once = [](boost::system::error_code ec, size_t) { return ec ? 0 : SIZE_MAX; };
+  boost::asio::async_write(socket_, parts, all_at_once, std::move(done));
 }
 
 }  // namespace tarry::http

@@ -37,6 +37,8 @@ void Responder::go_on_later(std::function<void()> work) const {
 void send_in_pieces(const Responder& responder, Response start, BodyWriter write) {
   if (!write(start.body)) return responder.send(std::move(start));
   if (start.body.size() < kPieceBytes) {
+    // Doubling would copy the piece several times, and at last ask the kernel for new pages.
+    start.body.reserve(kPieceBytes + kPieceBytes / 2);
     return responder.go_on_later(
         [responder, start = std::move(start), write = std::move(write)]() mutable {
           send_in_pieces(responder, std::move(start), std::move(write));

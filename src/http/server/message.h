@@ -78,7 +78,7 @@ struct Request {
   bool may_be_large = false;  // its route's word: the body may have body_bytes_max
   Caller caller;
   std::string body;
-  const Route* route = nullptr;  // The management API sets it before it serves the request.
+  const Route* route = nullptr;  // The management API sets it when it admits the request.
   AuditNote audit;
   Report report;
   std::optional<Confirmed> confirmed;

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -142,10 +143,12 @@ struct Route {
   bool is_undone_by_put = false;
 };
 
+class Router;
+
 /// Fills in the route that was added last. It is valid until the router gets another one.
 class Row {
  public:
-  explicit Row(std::vector<Route>& routes) : routes_(routes) {}
+  Row(Router& router, Route& route) : router_(router), route_(route) {}
   Row needs(Access access) { return set(&Route::access, access); }
   Row on(Work work) { return set(&Route::work, work); }
   Row query(std::initializer_list<Field> fields) { return query(std::span(fields)); }
@@ -177,11 +180,12 @@ class Row {
  private:
   template <class Value>
   Row set(Value Route::*member, const Value& value) {
-    routes_.back().*member = value;
+    route_.*member = value;
     return *this;
   }
 
-  std::vector<Route>& routes_;
+  Router& router_;
+  Route& route_;
 };
 
 /// A table of routes; the first that fits wins, literal segments before "{}" by the order of add().
@@ -203,7 +207,12 @@ class Router {
   Match match(Method method, const std::vector<std::string>& segments) const;
 
  private:
+  friend class Row;
+  Row place(Route route, std::string_view pattern);
+
   std::vector<Route> routes_;
+  /// The positions of the routes, by the second segment of their pattern, or by "{}" without one.
+  std::map<std::string, std::vector<size_t>, std::less<>> by_subject_;
 };
 
 std::string_view method_name(Method method);

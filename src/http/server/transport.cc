@@ -2,14 +2,16 @@
 
 #include <unistd.h>
 
+#include <algorithm>
 #include <boost/asio/executor_work_guard.hpp>
 #include <boost/asio/ip/tcp.hpp>
 #include <boost/asio/post.hpp>
 #include <boost/asio/steady_timer.hpp>
-#include <thread>
+#include <optional>
 #include <utility>
 
 #include "http/server/http_connection.h"
+#include "http/server/server_loop.h"
 #include "tarrymq/io/listening.h"
 #include "tarrymq/runtime/limit_hits.h"
 #include "tarrymq/runtime/log.h"
@@ -23,19 +25,9 @@ using boost::system::error_code;
 namespace {
 constexpr auto kAcceptPause =
     std::chrono::milliseconds(100);                   // after a failed accept (out of descriptors)
+/// Each check of the time limits visits every connection.
+constexpr auto kCheckPause = std::chrono::milliseconds(5);
 constexpr auto kSayAgain = std::chrono::seconds(10);  // that there are too many
-
-/// Beast and the JSON library report some bad input by throwing. Unwinding releases the connection
-/// that was being served, which closes it or answers 500, and all others go on.
-void serve_until_stopped(asio::io_context& io) {
-  while (!io.stopped()) {
-    try {
-      io.run();
-    } catch (const std::exception& error) {
-      log_for("http")->error("a request failed with an exception: {}", error.what());
-    }
-  }
-}
 
 /// Once a server's thread has ended, its workers and the stopping thread may all delete
 /// connections.
@@ -62,11 +54,16 @@ void Core::post(std::function<void()> work) {
   if (!closed_) asio::post(io, std::move(work));
 }
 
+void Core::post_step(Task step) {
+  const std::lock_guard lock(mutex_);
+  if (!closed_) ServerLoop::post_step(io, std::move(step));
+}
+
 void Core::dispose(HttpConnection* connection) {
   {
     std::lock_guard lock(mutex_);
     if (!closed_) {
-      return asio::post(io, [this, connection] {
+      return ServerLoop::post_step(io, [this, connection] {
         connections.erase(connection);
         delete connection;
       });
@@ -75,6 +72,24 @@ void Core::dispose(HttpConnection* connection) {
   const std::lock_guard lock(after_stop_mutex());
   connections.erase(connection);
   delete connection;
+}
+
+void Core::check_at(Time due) {
+  if (due >= next_check_) return;
+  next_check_ = due;
+  check_timer_.expires_at(due);
+  check_timer_.async_wait([this](error_code ec) {
+    if (ec || next_check_ == Time::min()) return;
+    const Time now = Time::clock::now();
+    Time next = next_check_ = Time::max();
+    for (HttpConnection* connection : connections) next = std::min(next, connection->check(now));
+    check_at(std::max(next, now + kCheckPause));
+  });
+}
+
+void Core::end_checks() {
+  next_check_ = Time::min();
+  check_timer_.cancel();
 }
 
 void Core::close() {
@@ -102,7 +117,6 @@ struct Transport::Impl {
   void accept(Listener& listener);
   void adopt(PassedClient& client);
   bool make_room();
-  void start_thread();
   void stop_on_thread();
   void wait_for_connections(std::chrono::steady_clock::time_point deadline);
 
@@ -112,7 +126,7 @@ struct Transport::Impl {
   std::chrono::steady_clock::time_point say_again{};
   std::vector<std::unique_ptr<Listener>> listeners;
   uint16_t port = 0, tls_port = 0;
-  std::thread thread;
+  std::optional<ServerLoop> loop;
 };
 
 Result<uint16_t, std::string> Transport::Impl::listen(uint16_t wanted, const char* setting,
@@ -131,7 +145,7 @@ Result<uint16_t, std::string> Transport::Impl::listen(uint16_t wanted, const cha
 }
 
 void Transport::Impl::accept(Listener& listener) {
-  listener.acceptor.async_accept([this, &listener](error_code ec, tcp::socket socket) {
+  listener.acceptor.async_accept(core->io, [this, &listener](error_code ec, Socket socket) {
     if (core->stopping || ec == asio::error::operation_aborted) return;
     if (ec) {
       if (!std::exchange(listener.failing, true))
@@ -157,17 +171,13 @@ void Transport::Impl::adopt(PassedClient& client) {
     return;
   }
   if (core->stopping || !make_room()) return;
-  tcp::socket socket(core->io);
+  Socket socket(core->io);
   error_code ec;
   // The protocol matters only for the socket's own addresses, which are not the client's.
   (void)socket.assign(tcp::v4(), client.socket, ec);
   if (ec) return log_for("http")->warn("cannot serve {}: {}", client.peer_address, ec.message());
   client.socket = -1;
   HttpConnection::begin(std::move(socket), core, tls, &client);
-}
-
-void Transport::Impl::start_thread() {
-  thread = std::thread([shared = core] { serve_until_stopped(shared->io); });
 }
 
 /// Those who let us wait shall not shut out those who would be served at once. False: there are
@@ -202,8 +212,8 @@ void Transport::Impl::stop_on_thread() {
 }
 
 void Transport::Impl::wait_for_connections(std::chrono::steady_clock::time_point deadline) {
-  if (core->connections.empty()) return;
-  if (std::chrono::steady_clock::now() >= deadline) {
+  if (core->connections.empty() || std::chrono::steady_clock::now() >= deadline) {
+    core->end_checks();
     const std::vector<HttpConnection*> late(core->connections.begin(), core->connections.end());
     for (HttpConnection* connection : late) connection->abort();
     return;
@@ -229,14 +239,14 @@ Result<std::unique_ptr<Transport>, std::string> Transport::start(const HttpSetti
   }
   if (impl->listeners.empty()) return std::string("HTTP: no address to listen on");
   for (auto& listener : impl->listeners) impl->accept(*listener);
-  impl->start_thread();
+  impl->loop.emplace(impl->core->io);
   return std::unique_ptr<Transport>(new Transport(std::move(impl)));
 }
 
 std::unique_ptr<Transport> Transport::start_without_listeners(const HttpSettings& settings,
                                                               Api& api) {
   auto impl = std::make_unique<Impl>(settings, api);
-  impl->start_thread();
+  impl->loop.emplace(impl->core->io);
   return std::unique_ptr<Transport>(new Transport(std::move(impl)));
 }
 
@@ -260,9 +270,9 @@ uint16_t Transport::port() const { return impl_->port; }
 uint16_t Transport::tls_port() const { return impl_->tls_port; }
 
 void Transport::stop() {
-  if (!impl_->thread.joinable()) return;
+  if (!impl_->loop) return;
   impl_->core->post([impl = impl_.get()] { impl->stop_on_thread(); });
-  impl_->thread.join();
+  impl_->loop.reset();
   const std::lock_guard lock(after_stop_mutex());
   impl_->core->close();
   impl_->core->io.restart();

@@ -14,8 +14,13 @@ namespace tarry::http {
 /// may call adopt().
 class WorkerPool {
  public:
-  explicit WorkerPool(size_t threads)
-      : threads_(std::make_shared<WorkerThread>(WorkerThread::AtStop::drop, threads)) {}
+  /// Whether the server's thread may do a part of the work (server_loop.h). It then runs beside
+  /// the pool's threads, and may overtake what waits for them.
+  enum class Help : uint8_t { none, of_server };
+
+  WorkerPool(size_t threads, Help help)
+      : threads_(std::make_shared<WorkerThread>(WorkerThread::AtStop::drop, threads)),
+        help_(help) {}
   ~WorkerPool() { stop(); }
   WorkerPool(const WorkerPool&) = delete;
   WorkerPool& operator=(const WorkerPool&) = delete;
@@ -28,6 +33,7 @@ class WorkerPool {
 
  private:
   const std::shared_ptr<WorkerThread> threads_;
+  const Help help_;
 };
 
 }  // namespace tarry::http

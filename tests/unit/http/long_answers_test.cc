@@ -45,7 +45,7 @@ class OnePlaceApi final : public Api {
   }
 
   Places places_{1};
-  WorkerPool pool_{1};
+  WorkerPool pool_{1, WorkerPool::Help::of_server};
 };
 
 class LongAnswers : public ::testing::Test {
