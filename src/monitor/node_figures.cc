@@ -1,10 +1,13 @@
 #include "tarrymq/monitor/node_figures.h"
 
+#include <dirent.h>
 #include <sys/resource.h>
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include <filesystem>
+#include <algorithm>
+#include <cerrno>
+#include <memory>
 
 #include "tarrymq/broker/management/node.h"
 #include "tarrymq/runtime/disk_space.h"
@@ -17,14 +20,11 @@ uint64_t page_bytes() { return static_cast<uint64_t>(sysconf(_SC_PAGESIZE)); }
 
 /// Counting needs a descriptor itself. If none is left, all `limit` descriptors are in use.
 uint64_t open_descriptors(uint64_t limit) {
-  std::error_code ec;
-  uint64_t n = 0;
-  for (auto it = std::filesystem::directory_iterator("/proc/self/fd", ec);
-       !ec && it != std::filesystem::directory_iterator(); it.increment(ec)) {
-    ++n;
-  }
-  if (ec == std::errc::too_many_files_open) return limit;
-  return n > 0 ? n - 1 : 0;
+  const std::unique_ptr<DIR, int (*)(DIR*)> folder(::opendir("/proc/self/fd"), ::closedir);
+  if (!folder) return errno == EMFILE ? limit : 0;
+  uint64_t count = 0;
+  while (::readdir(folder.get()) != nullptr) ++count;
+  return count - std::min<uint64_t>(count, 3);  // the folder's own, and the entries . and ..
 }
 
 uint64_t ms_of(const timeval& time) {
@@ -64,8 +64,7 @@ NodeFigures node_figures(Monitor& monitor) {
   return out;
 }
 
-std::array<int64_t, kNodeValues> node_values(Monitor& monitor) {
-  const NodeFigures f = node_figures(monitor);
+std::array<int64_t, kNodeValues> node_values(const NodeFigures& f) {
   return {static_cast<int64_t>(f.memory_bytes), static_cast<int64_t>(f.descriptors),
           static_cast<int64_t>(f.connections), static_cast<int64_t>(f.disk_free),
           static_cast<int64_t>(f.cpu_user_ms + f.cpu_system_ms)};

@@ -50,8 +50,13 @@ QueueValues internal_queue_values(QueueNumbers numbers) {
 }
 
 size_t history_position(Figure figure) {
-  const auto earlier_rows = std::span(kFigureTable).first(static_cast<size_t>(figure));
-  return static_cast<size_t>(std::ranges::count_if(earlier_rows, has_history));
+  static constexpr auto kPositions = [] {
+    std::array<size_t, kFigureTable.size()> positions{};
+    for (size_t i = 1; i < positions.size(); ++i)
+      positions[i] = positions[i - 1] + (has_history(kFigureTable[i - 1]) ? 1 : 0);
+    return positions;
+  }();
+  return kPositions[static_cast<size_t>(figure)];
 }
 
 std::vector<int64_t> overview_values(const OverviewInfo& info) {
@@ -100,7 +105,7 @@ void sample_everything(Monitor& monitor, SteadyTime now) {
   book.begin_round(now);
   book.record(kOverviewThing, overview_values(monitor.broker.node->overview({})), Keep::day,
               in_week);
-  book.record(kNodeThing, node_values(monitor), Keep::day);
+  book.record(kNodeThing, node_values(node_figures(monitor)), Keep::day);
   for (const VhostInfo& vhost : monitor.broker.vhosts->list()) {
     book.record(vhost_thing(vhost.name), queue_values(vhost.totals), Keep::day, in_week,
                 vhost.name);

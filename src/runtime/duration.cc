@@ -2,6 +2,7 @@
 
 #include <absl/strings/ascii.h>
 #include <absl/time/time.h>
+#include <fmt/compile.h>
 
 #include <algorithm>
 #include <charconv>
@@ -164,7 +165,10 @@ std::optional<uint64_t> parse_instant_ms(std::string_view text, uint64_t now_ms,
 }
 
 std::string instant_text(int64_t ms) {
-  return absl::FormatTime("%Y-%m-%dT%H:%M:%SZ", absl::FromUnixMillis(ms), absl::UTCTimeZone());
+  // FormatTime would take a twentieth of a list of idle queues.
+  const auto at = absl::CivilSecond(1970) + absl::ToUnixSeconds(absl::FromUnixMillis(ms));
+  return fmt::format(FMT_COMPILE("{}-{:02}-{:02}T{:02}:{:02}:{:02}Z"), at.year(), at.month(),
+                     at.day(), at.hour(), at.minute(), at.second());
 }
 
 std::optional<Rate> parse_rate(std::string_view text) {

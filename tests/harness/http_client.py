@@ -15,6 +15,15 @@ def quote(text: object) -> str:
     return urllib.parse.quote(str(text), safe="")
 
 
+def without_repeats(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+    """The broker writes its objects field by field, so a mistake could give one a name twice."""
+    fields = dict(pairs)
+    if len(fields) < len(pairs):
+        names = [name for name, _ in pairs if "\ufffd" not in name]   # Other bytes of a client may look alike.
+        check(len(set(names)) == len(names), f"an object has a name twice: {names}")
+    return fields
+
+
 @dataclasses.dataclass
 class Response:
     """It unpacks as `status, body`."""
@@ -30,7 +39,8 @@ class Response:
     @property
     def body(self) -> Any:
         """The decoded JSON, or else the text."""
-        return json.loads(self.raw) if self.raw and "json" in self.headers.get("Content-Type", "") else self.text
+        return (json.loads(self.raw, object_pairs_hook=without_repeats)
+                if self.raw and "json" in self.headers.get("Content-Type", "") else self.text)
 
     def __iter__(self) -> Iterator[Any]:
         return iter((self.status, self.body))

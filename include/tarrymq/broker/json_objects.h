@@ -5,11 +5,13 @@
 #include "tarrymq/session/vhost_port.h"
 
 // The JSON of each kind of definition, as both the HTTP API and a definitions file have it. A
-// request has an object's names in its path, so the readers leave them to their callers.
+// request has an object's names in its path, so the readers leave them to their callers. Each
+// put_fields() keeps to the alphabetical order that an export has.
 namespace tarry {
 
 struct BindingInfo;
 struct ExchangeInfo;
+class JsonWriter;
 
 /// What is said about a vhost. An existing vhost keeps the rest.
 struct VhostFields {
@@ -24,12 +26,12 @@ nlohmann::json to_json(const VhostInfo& vhost);
 
 /// Returns the password, unless it is missing or empty.
 std::optional<std::string> read_user(JsonReader& in, UserInfo& user);
-nlohmann::json to_json(const UserInfo& user);
+void put_fields(JsonWriter& out, const UserInfo& user);
 
 PermissionInfo read_permission(JsonReader& in, std::string user, std::string vhost);
-nlohmann::json to_json(const PermissionInfo& permission);
+void put_fields(JsonWriter& out, const PermissionInfo& permission);
 TopicPermissionInfo read_topic_permission(JsonReader& in, std::string user, std::string vhost);
-nlohmann::json to_json(const TopicPermissionInfo& permission);
+void put_fields(JsonWriter& out, const TopicPermissionInfo& permission);
 
 PolicyInfo read_policy(JsonReader& in, std::string vhost, std::string name, bool is_operator);
 /// This and the next leave out the vhost and the name.
@@ -43,7 +45,7 @@ QueueDeclare read_queue(JsonReader& in, std::string name, bool durable);
 /// Reads the routing key and the arguments.
 void read_binding(JsonReader& in, BindingSpec& spec);
 /// These two leave out the vhost.
-nlohmann::json to_json(const ExchangeInfo& exchange);
-nlohmann::json to_json(const BindingInfo& binding);
+void put_fields(JsonWriter& out, const ExchangeInfo& exchange);
+void put_fields(JsonWriter& out, const BindingInfo& binding);
 
 }  // namespace tarry

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <concepts>
 #include <cstdint>
 #include <nlohmann/json_fwd.hpp>
 #include <optional>
@@ -8,6 +9,7 @@
 
 #include "tarrymq/amqp/field_table.h"
 #include "tarrymq/broker/objects.h"
+#include "tarrymq/runtime/json_writer.h"
 #include "tarrymq/runtime/result.h"
 
 namespace tarry {
@@ -57,6 +59,14 @@ std::optional<int64_t> integer_from_json(const nlohmann::json& value);
 /// Takes a list of texts, or one text with commas between the words.
 std::optional<std::vector<std::string>> words_from_json(const nlohmann::json& value);
 
+void write_tree(JsonWriter& out, const nlohmann::json& value);
+/// It is a template so that nothing is converted to a tree first.
+void write_json(JsonWriter& out, const std::same_as<nlohmann::json> auto& value) {
+  write_tree(out, value);
+}
+void write_json(JsonWriter& out, const FieldTable& table);
+/// Puts the fields of `object` into the open object.
+void put_fields(JsonWriter& out, const nlohmann::json& object);
 /// Names and headers come from clients, so this writes what is not UTF-8 in them as U+FFFD.
 std::string json_text(const nlohmann::json& value);
 nlohmann::json text_or_null(const std::string& text);

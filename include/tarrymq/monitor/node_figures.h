@@ -20,6 +20,6 @@ struct NodeFigures {
 NodeFigures node_figures(Monitor& monitor);
 
 enum NodeValue : size_t { kMemUsed, kFdUsed, kSocketsUsed, kDiskFree, kCpuMs, kNodeValues };
-std::array<int64_t, kNodeValues> node_values(Monitor& monitor);
+std::array<int64_t, kNodeValues> node_values(const NodeFigures& figures);
 
 }  // namespace tarry::monitor

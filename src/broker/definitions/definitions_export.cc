@@ -37,38 +37,34 @@ struct ExportedQueue {
   std::string name;
   bool durable, auto_delete;
   FieldTable arguments;
-  RetryOverride retry_override;
-  FlowValues flow_override;
+  json retry_override, flow_override;  // null if there is none
   std::shared_ptr<const GroupExceptions> exceptions;
 };
 
 /// A classic queue that is older than its vhost's default type needs x-queue-type, because an
 /// import would otherwise give it the default.
-json queue_arguments_json(const VhostInfo& vhost, const ExportedQueue& queue) {
-  json arguments = to_json(queue.arguments);
+FieldTable exported_arguments(const VhostInfo& vhost, const QueueEntry& queue) {
+  FieldTable arguments = queue.arguments;
   if (declarable_queue_type(vhost.default_queue_type).value_or(QueueType::classic) !=
-      QueueType::classic)
-    arguments.emplace("x-queue-type", "classic");
+          QueueType::classic &&
+      !arguments.find("x-queue-type"))
+    arguments.set("x-queue-type", FieldValue::text("classic"));
   // As a number, a timestamp would come back as an offset.
   const FieldValue* start = queue.arguments.find("x-stream-offset");
   if (start && start->type == 'T' && queue.arguments.find(kStreamSource))
-    arguments["x-stream-offset"] = feed_options_of(queue.arguments)->from.text();
+    arguments.set("x-stream-offset",
+                  FieldValue::text(feed_options_of(queue.arguments)->from.text()));
   return arguments;
+}
+
+template <class Settings>
+json unless_empty(const Settings& settings) {
+  return settings.empty() ? json() : to_json(settings);
 }
 
 template <class Named>
 bool has_name(const std::vector<Named>& sorted, const std::string& name) {
   return std::ranges::binary_search(sorted, name, {}, &Named::name);
-}
-
-/// Formats a value that stands `depth` levels deep in an export.
-std::string export_text(const json& value, size_t depth) {
-  std::string text;
-  for (const char c : value.dump(2, ' ', false, json::error_handler_t::replace)) {
-    text += c;
-    if (c == '\n') text.append(2 * depth, ' ');
-  }
-  return text;
 }
 
 /// Keeps the entries of an export as text, because a JSON tree takes several times as much memory.
@@ -78,18 +74,29 @@ class ExportText {
   explicit ExportText(DefinitionVisitor visit) : visit_(std::move(visit)) {}
 
   void set(const std::string& key, const json& value) {
-    parts_[key] = {{export_text(value, 1)}, false};
+    Part& part = parts_[key] = {{""}, false};
+    JsonWriter(part.texts.back(), 1).value(value);
   }
   void add_section(const std::string& section) { parts_[section]; }
-  /// The entry may be filled until the next call.
-  json& add(const std::string& section) {
-    close_entry();
-    open_ = &*parts_.try_emplace(section).first;
-    return entry_;
+  /// `fill` puts the fields of an entry, in alphabetical order.
+  void add(const std::string& section, const std::function<void(JsonWriter&)>& fill) {
+    constexpr size_t kTextBytes = 32 << 10;  // Growing one text would hold two copies of it.
+    std::deque<std::string>& texts = parts_[section].texts;
+    entry_ = texts.empty() ? "\n    " : ",\n    ";
+    {
+      JsonWriter out(entry_, 2);
+      out.object([&] { fill(out); });
+    }
+    if (visit_) return visit_(section, json::parse(entry_));
+    if (texts.empty() || texts.back().size() + entry_.size() > kTextBytes)
+      texts.emplace_back().reserve(kTextBytes);
+    texts.back() += entry_;
+  }
+  void add_tree(const std::string& section, const json& entry) {
+    add(section, [&](JsonWriter& out) { put_fields(out, entry); });
   }
 
   std::string text() && {
-    close_entry();
     size_t bytes = 0;
     each_text([&](std::string_view text) { bytes += text.size(); });
     std::string whole;
@@ -104,22 +111,11 @@ class ExportText {
     bool is_section = true;
   };
 
-  void close_entry() {
-    if (open_ == nullptr) return;
-    if (visit_) return visit_(open_->first, std::exchange(entry_, json()));
-    std::deque<std::string>& texts = open_->second.texts;
-    texts.push_back(export_text(std::exchange(entry_, json()), 2));
-    texts.back().shrink_to_fit();
-  }
-
   void each_text(const std::function<void(std::string_view)>& take) const {
     const char* before = "{\n  \"";
     for (const auto& [key, part] : parts_) {
       take(std::exchange(before, ",\n  \"") + key + (part.is_section ? "\": [" : "\": "));
-      for (const std::string& text : part.texts) {
-        if (part.is_section) take(&text == &part.texts.front() ? "\n    " : ",\n    ");
-        take(text);
-      }
+      for (const std::string& text : part.texts) take(text);
       if (part.is_section) take(part.texts.empty() ? "]" : "\n  ]");
     }
     take("\n}");
@@ -127,8 +123,7 @@ class ExportText {
 
   const DefinitionVisitor visit_;
   std::map<std::string, Part> parts_;
-  std::pair<const std::string, Part>* open_ = nullptr;
-  json entry_;
+  std::string entry_;
 };
 
 /// Builds the sections of an export from listings, which are in the order of their names. Two
@@ -155,10 +150,10 @@ class Export {
          {"users", "vhosts", "permissions", "topic_permissions", "global_parameters"})
       out_.add_section(section);
     const std::vector<UserInfo> users = broker_.users->list();
-    for (const UserInfo& user : users) out_.add("users") = to_json(user);
+    for (const UserInfo& user : users) add_whole("users", user);
     const std::vector<VhostInfo> vhosts = broker_.vhosts->list_without_totals();
     for (const VhostInfo& vhost : vhosts) {
-      out_.add("vhosts") = to_json(vhost);
+      out_.add_tree("vhosts", to_json(vhost));
       add_permissions(vhost.name, users);
       add_content(vhost);
     }
@@ -180,26 +175,39 @@ class Export {
   }
 
  private:
-  json& add_entry(const char* section, const std::string& vhost, const std::string& name) {
-    json& entry = out_.add(section);
+  void add_entry(const char* section, const std::string& vhost, const std::string& name,
+                 json entry) {
     entry["name"] = name;
     if (with_vhost_) entry["vhost"] = vhost;
-    return entry;
+    out_.add_tree(section, entry);
+  }
+
+  template <class Info>
+  void add_whole(const char* section, const Info& info) {
+    out_.add(section, [&](JsonWriter& out) { put_fields(out, info); });
+  }
+
+  template <class Info>
+  void add_with_vhost(const char* section, const Info& info) {
+    out_.add(section, [&](JsonWriter& out) {
+      put_fields(out, info);
+      if (with_vhost_) out.put("vhost", info.vhost);
+    });
   }
 
   void add_permissions(const std::string& vhost, const std::vector<UserInfo>& users) {
     for (const PermissionInfo& p : broker_.permissions->list({vhost})) {
-      if (has_name(users, p.user)) out_.add("permissions") = to_json(p);
+      if (has_name(users, p.user)) add_whole("permissions", p);
     }
     for (const TopicPermissionInfo& p : broker_.permissions->list_topic({vhost})) {
-      if (has_name(users, p.user)) out_.add("topic_permissions") = to_json(p);
+      if (has_name(users, p.user)) add_whole("topic_permissions", p);
     }
   }
 
   void add_parameter(const ParameterInfo& parameter) {
     json value = json::parse(parameter.value_json, nullptr, false);
     if (parameter.component.empty())
-      out_.add("global_parameters") = {{"name", parameter.name}, {"value", std::move(value)}};
+      out_.add_tree("global_parameters", {{"name", parameter.name}, {"value", std::move(value)}});
     else
       add_parameter(parameter.component, parameter.vhost, parameter.name, std::move(value),
                     parameter.link ? parameter.link->owner : "");
@@ -207,10 +215,9 @@ class Export {
 
   void add_parameter(const std::string& component, const std::string& vhost,
                      const std::string& name, json value, const std::string& owner = "") {
-    json& entry = add_entry("parameters", vhost, name);
-    entry["component"] = component;
+    json entry{{"component", component}, {"value", std::move(value)}};
     if (!owner.empty()) entry["tarry_owner"] = owner;
-    entry["value"] = std::move(value);
+    add_entry("parameters", vhost, name, std::move(entry));
   }
 
   void add_content(const VhostInfo& vhost) {
@@ -220,33 +227,33 @@ class Export {
     add_retry_rules(vhost.name);
     const std::vector<ExchangeInfo> exchanges = broker_.exchanges->list({vhost.name});
     for (const ExchangeInfo& exchange : exchanges) {
-      if (!is_system_exchange(exchange.name))
-        add_entry("exchanges", vhost.name, exchange.name).update(to_json(exchange));
+      if (!is_system_exchange(exchange.name)) add_with_vhost("exchanges", exchange);
     }
-    const std::vector<ExportedQueue> queues = exported_queues(vhost.name);
+    const std::vector<ExportedQueue> queues = exported_queues(vhost);
     for (const ExportedQueue& queue : queues) add_queue(vhost, queue);
-    std::vector<BindingInfo> bindings = broker_.exchanges->bindings({vhost.name});
+    std::vector<BindingInfo> bindings =
+        broker_.exchanges->bindings({vhost.name}, {.with_implicit = false});
     std::erase_if(bindings, [&](const BindingInfo& binding) {
-      return binding.source.empty() || !has_name(exchanges, binding.source) ||
+      return !has_name(exchanges, binding.source) ||
              !(binding.destination_is_queue ? has_name(queues, binding.destination)
                                             : has_name(exchanges, binding.destination));
     });
     add_bindings(bindings);
     for (const ScheduleInfo& schedule : broker_.schedules->list({vhost.name}, 0)) {
-      json& entry = add_entry("schedules", vhost.name, schedule.spec->name);
-      entry.update(to_json(*schedule.spec, true));
+      json entry = to_json(*schedule.spec, true);
       if (schedule.state.paused) entry["paused"] = true;
       if (!schedule.state.owner.empty()) entry["tarry_owner"] = schedule.state.owner;
+      add_entry("schedules", vhost.name, schedule.spec->name, std::move(entry));
     }
   }
 
   void add_policies(const std::string& vhost) {
     for (const PolicyInfo& policy : broker_.policies->list({vhost}, false))
-      add_entry("policies", vhost, policy.name).update(to_json(policy));
+      add_entry("policies", vhost, policy.name, to_json(policy));
     for (const PolicyInfo& policy : broker_.policies->list({vhost}, true)) {
       // Other brokers read the parameter. The section is for programs that expect it there.
       add_parameter("operator_policy", vhost, policy.name, to_json(policy));
-      add_entry("operator_policies", vhost, policy.name).update(to_json(policy));
+      add_entry("operator_policies", vhost, policy.name, to_json(policy));
     }
   }
 
@@ -257,17 +264,17 @@ class Export {
       });
     };
     for (const SharedRetryRule& rule : gather<SharedRetryRule>(core_, read))
-      add_entry("retry_rules", vhost_name, rule->info.name).update(to_json(rule->info));
+      add_entry("retry_rules", vhost_name, rule->info.name, to_json(rule->info));
   }
 
-  std::vector<ExportedQueue> exported_queues(const std::string& vhost_name) const {
+  std::vector<ExportedQueue> exported_queues(const VhostInfo& info) const {
     const auto read = [&](RegistryReader& reader, std::vector<ExportedQueue>& out) {
-      reader.each_vhost({vhost_name}, [&](const Vhost& vhost) {
+      reader.each_vhost({info.name}, [&](const Vhost& vhost) {
         reader.each_queue_by_name(vhost, "", [&](const QueueEntry& queue) {
           if (!is_exported(queue)) return;
           out.push_back({queue.identity().name, queue.durable, queue.identity().auto_delete,
-                         queue.arguments, *queue.retry_override, *queue.flow_override,
-                         queue.flow().exceptions});
+                         exported_arguments(info, queue), unless_empty(*queue.retry_override),
+                         unless_empty(*queue.flow_override), queue.flow().exceptions});
         });
       });
     };
@@ -275,23 +282,28 @@ class Export {
   }
 
   void add_queue(const VhostInfo& vhost, const ExportedQueue& queue) {
-    json& entry = add_entry("queues", vhost.name, queue.name);
-    entry["durable"] = queue.durable;
-    entry["auto_delete"] = queue.auto_delete;
-    entry["arguments"] = queue_arguments_json(vhost, queue);
-    if (!queue.retry_override.empty()) entry["retry_override"] = to_json(queue.retry_override);
-    if (!queue.flow_override.empty()) entry["flow_override"] = to_json(queue.flow_override);
-    if (!queue.exceptions) return;
-    for (const auto& [key, exception] : *queue.exceptions)
-      entry["group_exceptions"][key] = to_json(exception);
+    out_.add("queues", [&](JsonWriter& out) {
+      out.put("arguments", queue.arguments);
+      out.put("auto_delete", queue.auto_delete);
+      out.put("durable", queue.durable);
+      if (!queue.flow_override.is_null()) out.put("flow_override", queue.flow_override);
+      if (queue.exceptions && !queue.exceptions->empty()) {
+        out.object("group_exceptions", [&] {
+          for (const auto& [key, exception] : *queue.exceptions) out.put(key, to_json(exception));
+        });
+      }
+      out.put("name", queue.name);
+      if (!queue.retry_override.is_null()) out.put("retry_override", queue.retry_override);
+      if (with_vhost_) out.put("vhost", vhost.name);
+    });
   }
 
   void add_bindings(const std::vector<BindingInfo>& bindings) {
-    using Row = std::pair<const BindingInfo*, json>;  // with its arguments
+    using Row = std::pair<const BindingInfo*, json>;  // with its arguments, or null for none
     std::vector<Row> rows;
     rows.reserve(bindings.size());
     for (const BindingInfo& binding : bindings)
-      rows.emplace_back(&binding, to_json(binding.arguments));
+      rows.emplace_back(&binding, unless_empty(binding.arguments));
     const auto ends = [](const Row& row) {
       const BindingInfo& b = *row.first;
       return std::tie(b.source, b.destination_is_queue, b.destination, b.routing_key);
@@ -300,10 +312,7 @@ class Export {
       const auto order = ends(a) <=> ends(b);
       return std::is_eq(order) ? a.second < b.second : std::is_lt(order);
     });
-    for (const auto& [binding, arguments] : rows) {
-      json& entry = out_.add("bindings") = to_json(*binding);
-      if (with_vhost_) entry["vhost"] = binding->vhost;
-    }
+    for (const Row& row : rows) add_with_vhost("bindings", *row.first);
   }
 
   const Core& core_;

@@ -125,8 +125,39 @@ Result<FieldTable, std::string> table_from_json(const json& object) {
   return out;
 }
 
+void write_tree(JsonWriter& out, const json& value) {
+  switch (value.type()) {
+    case json::value_t::object:
+      return out.object([&] { put_fields(out, value); });
+    case json::value_t::array:
+      return out.value(value.get_ref<const json::array_t&>());
+    case json::value_t::string:
+      return out.value(value.get_ref<const std::string&>());
+    case json::value_t::boolean:
+      return out.value(value.get_ref<const bool&>());
+    case json::value_t::number_integer:
+      return out.value(value.get_ref<const int64_t&>());
+    case json::value_t::number_unsigned:
+      return out.value(value.get_ref<const uint64_t&>());
+    case json::value_t::number_float:
+      return out.value(value.get_ref<const double&>());
+    default:
+      return out.value(nullptr);
+  }
+}
+
+void write_json(JsonWriter& out, const FieldTable& table) {
+  table.empty() ? out.object([] {}) : write_tree(out, to_json(table));
+}
+
+void put_fields(JsonWriter& out, const json& object) {
+  for (const auto& [name, value] : object.get_ref<const json::object_t&>()) out.put(name, value);
+}
+
 std::string json_text(const json& value) {
-  return value.dump(-1, ' ', false, json::error_handler_t::replace);
+  std::string text;
+  JsonWriter(text).value(value);
+  return text;
 }
 
 json text_or_null(const std::string& text) { return text.empty() ? json() : json(text); }

@@ -44,7 +44,9 @@ VhostFields read_vhost(JsonReader& in) {
 }
 
 json to_json(const VhostInfo& vhost) {
-  json metadata = {{"description", vhost.description}, {"tags", vhost.tags}};
+  json metadata;
+  metadata["description"] = vhost.description;
+  metadata["tags"] = vhost.tags;
   if (!vhost.default_queue_type.empty()) metadata["default_queue_type"] = vhost.default_queue_type;
   if (vhost.protected_from_deletion) metadata["protected_from_deletion"] = true;
   // RabbitMQ reads the metadata. The same fields beside it are for programs that expect them there.
@@ -62,12 +64,14 @@ std::optional<std::string> read_user(JsonReader& in, UserInfo& user) {
   return password.empty() ? std::nullopt : std::optional(std::move(password));
 }
 
-json to_json(const UserInfo& user) {
-  return {{"name", user.name},
-          {"password_hash", user.password_hash},
-          {"hashing_algorithm", user.hashing_algorithm},
-          {"tags", user.tags},
-          {"limits", user.limits}};
+void put_fields(JsonWriter& out, const UserInfo& user) {
+  out.put("hashing_algorithm", user.hashing_algorithm);
+  out.object("limits", [&] {
+    for (const auto& [name, limit] : user.limits) out.put(name, limit);
+  });
+  out.put("name", user.name);
+  out.put("password_hash", user.password_hash);
+  out.put("tags", user.tags);
 }
 
 PermissionInfo read_permission(JsonReader& in, std::string user, std::string vhost) {
@@ -75,12 +79,12 @@ PermissionInfo read_permission(JsonReader& in, std::string user, std::string vho
           read_right(in, "read")};
 }
 
-json to_json(const PermissionInfo& permission) {
-  return {{"user", permission.user},
-          {"vhost", permission.vhost},
-          {"configure", permission.configure},
-          {"write", permission.write},
-          {"read", permission.read}};
+void put_fields(JsonWriter& out, const PermissionInfo& permission) {
+  out.put("configure", permission.configure);
+  out.put("read", permission.read);
+  out.put("user", permission.user);
+  out.put("vhost", permission.vhost);
+  out.put("write", permission.write);
 }
 
 TopicPermissionInfo read_topic_permission(JsonReader& in, std::string user, std::string vhost) {
@@ -88,12 +92,12 @@ TopicPermissionInfo read_topic_permission(JsonReader& in, std::string user, std:
           read_right(in, "read")};
 }
 
-json to_json(const TopicPermissionInfo& permission) {
-  return {{"user", permission.user},
-          {"vhost", permission.vhost},
-          {"exchange", permission.exchange},
-          {"write", permission.write},
-          {"read", permission.read}};
+void put_fields(JsonWriter& out, const TopicPermissionInfo& permission) {
+  out.put("exchange", permission.exchange);
+  out.put("read", permission.read);
+  out.put("user", permission.user);
+  out.put("vhost", permission.vhost);
+  out.put("write", permission.write);
 }
 
 PolicyInfo read_policy(JsonReader& in, std::string vhost, std::string name, bool is_operator) {
@@ -108,10 +112,12 @@ PolicyInfo read_policy(JsonReader& in, std::string vhost, std::string name, bool
 }
 
 json to_json(const PolicyInfo& policy) {
-  return {{"pattern", policy.pattern},
-          {"apply-to", policy.apply_to},
-          {"priority", policy.priority},
-          {"definition", to_json(policy.definition)}};
+  json out;
+  out["pattern"] = policy.pattern;
+  out["apply-to"] = policy.apply_to;
+  out["priority"] = policy.priority;
+  out["definition"] = to_json(policy.definition);
+  return out;
 }
 
 RetryRuleInfo read_retry_rule(JsonReader& in, std::string vhost, std::string name) {
@@ -154,10 +160,13 @@ ExchangeDeclare read_exchange(JsonReader& in, std::string name, bool durable) {
   return declare;
 }
 
-json to_json(const ExchangeInfo& exchange) {
-  return {{"name", exchange.name},         {"type", exchange.type},
-          {"durable", exchange.durable},   {"auto_delete", exchange.auto_delete},
-          {"internal", exchange.internal}, {"arguments", to_json(exchange.arguments)}};
+void put_fields(JsonWriter& out, const ExchangeInfo& exchange) {
+  out.put("arguments", exchange.arguments);
+  out.put("auto_delete", exchange.auto_delete);
+  out.put("durable", exchange.durable);
+  out.put("internal", exchange.internal);
+  out.put("name", exchange.name);
+  out.put("type", exchange.type);
 }
 
 QueueDeclare read_queue(JsonReader& in, std::string name, bool durable) {
@@ -174,12 +183,12 @@ void read_binding(JsonReader& in, BindingSpec& spec) {
   spec.arguments = in.table("arguments");
 }
 
-json to_json(const BindingInfo& binding) {
-  return {{"source", binding.source},
-          {"destination", binding.destination},
-          {"destination_type", binding.destination_is_queue ? "queue" : "exchange"},
-          {"routing_key", binding.routing_key},
-          {"arguments", to_json(binding.arguments)}};
+void put_fields(JsonWriter& out, const BindingInfo& binding) {
+  out.put("arguments", binding.arguments);
+  out.put("destination", binding.destination);
+  out.put("destination_type", binding.destination_is_queue ? "queue" : "exchange");
+  out.put("routing_key", binding.routing_key);
+  out.put("source", binding.source);
 }
 
 }  // namespace tarry

@@ -31,7 +31,7 @@ constexpr uint32_t kIntentHiddenMs = 1000;
 constexpr std::string_view kKindsInVhost[] = {"queue",  "exchange",        "binding",
                                               "policy", "operator_policy", "retry_rule"};
 
-std::string audit_field(const json& object, const char* field) {
+std::string audit_field(const json& object, std::string_view field) {
   const auto found = object.find(field);
   return found != object.end() && found->is_string() ? found->get<std::string>() : "";
 }
@@ -42,6 +42,7 @@ json audit_text(const std::string& text) {
 
 /// A large value becomes the beginning of its JSON.
 json audit_value(json value) {
+  if (value.is_null()) return value;
   value = without_secrets(std::move(value));
   const std::string text = json_text(value);
   if (text.size() <= kAuditValueBytesMax) return value;
@@ -53,19 +54,20 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
     event.text.replace(
         at, 1, std::to_string(*event.count) + (*event.count == 1 ? " message" : " messages"));
   }
-  json entry{{"time", time_ms},
-             {"user", audit_text(event.by.user)},
-             {"address", audit_text(event.by.address)},
-             {"client", audit_text(without_secrets(event.by.client))},
-             {"via", event.by.over_http ? "http" : "amqp"},
-             {"action", event.action},
-             {"kind", event.kind},
-             {"vhost", audit_text(event.vhost)},
-             {"name", audit_text(event.name)},
-             {"count", event.count ? json(*event.count) : json()},
-             {"old", audit_value(std::move(event.old_value))},
-             {"new", audit_value(std::move(event.new_value))},
-             {"text", audit_text(event.text)}};
+  json entry;  // An initializer list would build an array for each field first.
+  entry["time"] = time_ms;
+  entry["user"] = audit_text(event.by.user);
+  entry["address"] = audit_text(event.by.address);
+  entry["client"] = audit_text(without_secrets(event.by.client));
+  entry["via"] = event.by.over_http ? "http" : "amqp";
+  entry["action"] = event.action;
+  entry["kind"] = event.kind;
+  entry["vhost"] = audit_text(event.vhost);
+  entry["name"] = audit_text(event.name);
+  entry["count"] = event.count ? json(*event.count) : json();
+  entry["old"] = audit_value(std::move(event.old_value));
+  entry["new"] = audit_value(std::move(event.new_value));
+  entry["text"] = audit_text(event.text);
   if (event.by.user.empty() && !event.by.over_http) entry["via"] = "broker";
   if (event.by.token) entry["auth"] = "oauth";
   if (event.by.token && event.by.token->subject != event.by.user)
@@ -76,10 +78,13 @@ json audit_json(AuditEvent event, uint64_t time_ms) {
 /// Users' texts are quoted as in JSON, so that none can pose as another field.
 std::string audit_line(const json& entry) {
   std::string line;
-  for (const char* field : {"action", "kind", "vhost", "name", "count", "user", "auth", "subject",
-                            "address", "client", "via", "unfinished", "text", "old", "new"}) {
-    if (entry.value(field, json()).is_null()) continue;
-    add_listed(line, (field + ('=' + json_text(entry[field]))), " ");
+  for (const std::string_view field :
+       {"action", "kind", "vhost", "name", "count", "user", "auth", "subject", "address", "client",
+        "via", "unfinished", "text", "old", "new"}) {
+    const auto found = entry.find(field);
+    if (found == entry.end() || found->is_null()) continue;
+    line.append(line.empty() ? "" : " ").append(field) += '=';
+    JsonWriter(line).value(*found);
   }
   return printable_json(line);
 }
@@ -194,9 +199,10 @@ struct AuditItem {
     user = audit_field(entry, "user"), action = audit_field(entry, "action");
     lane = entry.contains("routine") ? 0 : audit_field(entry, "via") == "http" ? 2 : 1;
     if (kind != "binding") return;
-    const json binding = entry.value(action == "bind" ? "new" : "old", json());
-    source = audit_field(binding, "source");
-    destination_kind = audit_field(binding, "destination_type");
+    const auto binding = entry.find(action == "bind" ? "new" : "old");
+    if (binding == entry.end()) return;
+    source = audit_field(*binding, "source");
+    destination_kind = audit_field(*binding, "destination_type");
   }
 
   /// A binding also belongs to the history of both its ends.
@@ -314,8 +320,6 @@ void AuditManager::add(AuditEvent event, bool is_routine) {
   json entry = audit_json(std::move(event), core_.clock.system_now().floor_ms());
   log_audit_entry(entry);
   if (core_.options.audit_entries_max == 0) return;
-  // A query must find a name that is not UTF-8 in the same way before and after a restart.
-  entry = json::parse(json_text(entry));
   if (is_routine) entry["routine"] = true;
   const std::unique_lock lock(mutex_);
   append(std::move(entry), 0);
@@ -438,8 +442,12 @@ void AuditManager::gather_deleted_vhosts() {
 
 void AuditManager::append(json entry, uint64_t intent) {
   entry["id"] = next_id_;
+  std::string text = json_text(entry);
+  text.shrink_to_fit();
+  // A query must find a name that is not UTF-8 in the same way before and after a restart.
+  if (text.contains("\uFFFD")) entry = json::parse(text);
   auto item = std::make_shared<AuditItem>(
-      entry, definition::parameter_key(kComponent, "", std::to_string(next_id_)), entry.dump());
+      entry, definition::parameter_key(kComponent, "", std::to_string(next_id_)), std::move(text));
   item->intent = intent;
   unstored_[item->id] = item;
   keep(item, item->vhost);

@@ -32,6 +32,7 @@ size_t secret_tail(const std::string& text, bool is_address) {
 }
 
 void hide_secrets_in(std::string& text, bool is_address) {
+  if (!is_address && text.find_first_of("=@") == std::string::npos) return;
   // Nobody can tell where the password is in a mistyped address.
   const auto uri = LinkUri::parse(is_address ? text : "");
   if (is_address && !uri) {

@@ -80,15 +80,15 @@ constexpr size_t kBindingsPerIndexedSlice = 16, kIndexedPairsMax = 4;
 /// because it separates the key from the hash of the arguments.
 std::string encoded_routing_key(std::string_view key) {
   const bool dots = key == "." || key == "..";  // HTTP clients would remove them from a path
-  std::string out;
-  out.reserve(key.size());
-  for (const char c : key) {
-    const auto byte = static_cast<unsigned char>(c);
-    const bool plain = absl::ascii_isalnum(byte) || c == '-' || c == '_' || (c == '.' && !dots);
-    if (plain || c == ' ')
-      out.push_back(plain ? c : '+');
+  const auto is_plain = [dots](unsigned char c) {
+    return absl::ascii_isalnum(c) || c == '-' || c == '_' || (c == '.' && !dots);
+  };
+  std::string out(key.begin(), std::ranges::find_if_not(key, is_plain));
+  for (const char c : key.substr(out.size())) {
+    if (is_plain(c) || c == ' ')
+      out.push_back(c == ' ' ? '+' : c);
     else
-      out += fmt::format("%{:02X}", byte);
+      out += fmt::format("%{:02X}", static_cast<unsigned char>(c));
   }
   return out;
 }
@@ -216,7 +216,7 @@ class BindingLister {
 
   void list(BindingEnds ends) {
     if (ends.source) ends.source = without_line_ends(*ends.source);
-    if (!ends.destination) return list_from(ends.source);
+    if (!ends.destination) return list_from(ends.source, ends.with_implicit);
     if (ends.destination_is_queue)
       list_to_queue(meant_queue(vhost_, *ends.destination), ends);
     else
@@ -224,8 +224,8 @@ class BindingLister {
   }
 
  private:
-  void list_from(const std::optional<std::string>& source) {
-    if (!source || source->empty()) {
+  void list_from(const std::optional<std::string>& source, bool with_implicit) {
+    if (with_implicit && (!source || source->empty())) {
       reader_.each_queue_by_name(vhost_, "",
                                  [&](const QueueEntry& queue) { add_default(queue.identity()); });
     }

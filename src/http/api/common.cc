@@ -68,7 +68,7 @@ std::string utc_text(int64_t ms) {
   return text.replace(text.size() - 1, 1, "." + std::to_string(1000 + ms % 1000).substr(1));
 }
 
-void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns) {
+void put_idle_since(JsonWriter& out, Context& context, int64_t active_at_ns) {
   constexpr int64_t kBusyNs = 1'000'000'000;
   if (active_at_ns == 0 || context.broker.node->now().ns - active_at_ns < kBusyNs) return;
   out.lazy("idle_since", [&] {

@@ -128,14 +128,14 @@ class BodyReader : public JsonReader {
 std::string utc_text(int64_t ms);
 /// idle_since, as RabbitMQ writes instants, of what has done nothing for a second or more; of what
 /// is busy there is none. `active_at_ns`: broker time of its last turn; 0: not known.
-void put_idle_since(ObjectWriter& out, Context& context, int64_t active_at_ns);
+void put_idle_since(JsonWriter& out, Context& context, int64_t active_at_ns);
 
 /// Like object_response(), for an object with rates. `render` also gets the request's StatsRange.
 template <class Render>
 Response stats_response(const Request& request, Render render) {
   const auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  return object_response(request, [&](const Fields& fields) { return render(fields, *range); });
+  return object_response(request, [&](JsonWriter& out) { render(out, *range); });
 }
 
 }  // namespace tarry::http

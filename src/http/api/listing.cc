@@ -21,21 +21,17 @@ const Json* at_path(const Json& object, std::string_view path) {
   return here;
 }
 
-void copy_path(const Json& from, Json& to, std::string_view path) {
-  const size_t dot = path.find('.');
-  const std::string key(path.substr(0, dot));
-  const auto found = from.find(key);
-  if (found == from.end()) return;
-  if (dot == std::string_view::npos) {
-    to[key] = *found;
-  } else if (found->is_object()) {
-    Json& below = to[key];
-    if (!below.is_object()) below = Json::object();
-    copy_path(*found, below, path.substr(dot + 1));
-  }
+void write_object(std::string& text, const Fields& fields, const PutFields& render) {
+  JsonWriter out(text, &fields);
+  out.object([&] { render(out); });
 }
 
-// A row of a list of queues takes some 50 us, one field of it a few.
+void write_row(std::string& text, const Fields& fields, const Listing& listing, size_t row) {
+  JsonWriter out(text, &fields);
+  out.object([&] { listing.render(out, row); });
+}
+
+// A row of a list of queues takes some 5 us, and one that is made of a tree up to 50.
 constexpr size_t kRowsPerSlice = 64;
 constexpr size_t kKeysPerSlice = 1024;
 
@@ -98,11 +94,14 @@ bool ListWriter::start() {
 }
 
 void ListWriter::make_keys() {
-  const Fields only({query_.sort});
+  const Fields only(std::span(&query_.sort, 1));
+  std::string text;
   keyed_.reserve(rows_.size());
   const size_t until = std::min(rows_.size(), keyed_.size() + kKeysPerSlice);
   for (size_t i = keyed_.size(); i < until; ++i) {
-    const Json object = listing_.render(rows_[i], only);
+    text.clear();
+    write_row(text, only, listing_, rows_[i]);
+    const Json object = Json::parse(text);
     const Json* key = at_path(object, query_.sort);
     keyed_.emplace_back(key ? *key : Json(), rows_[i]);
   }
@@ -142,7 +141,7 @@ bool ListWriter::write(std::string& text) {
   const size_t until = std::min(end_, at_ + kRowsPerSlice), full = text.size() + kPieceBytes / 4;
   for (; at_ < until && text.size() < full; ++at_) {
     if (at_ > begin_) text += ',';
-    text += json_text(fields_.cut(listing_.render(rows_[at_], fields_)));
+    write_row(text, fields_, listing_, rows_[at_]);
   }
   if (at_ == end_) finish(text);
   return at_ < end_;
@@ -187,23 +186,6 @@ Result<uint64_t, std::string> query_integer(const Request& request, const std::s
   if (value && *value >= min && *value <= max) return *value;
   return "invalid " + name + " '" + *text + "': must be an integer from " + std::to_string(min) +
          " to " + std::to_string(max);
-}
-
-bool Fields::wants(std::string_view top_level, std::string_view key) const {
-  if (paths_.empty()) return true;
-  return std::any_of(paths_.begin(), paths_.end(), [&](std::string_view path) {
-    const size_t dot = path.find('.');
-    if (path.substr(0, dot) != top_level) return false;
-    return key.empty() || dot == std::string_view::npos ||
-           path.substr(dot + 1, path.find('.', dot + 1) - dot - 1) == key;
-  });
-}
-
-Json Fields::cut(const Json& object) const {
-  if (paths_.empty() || !object.is_object()) return object;
-  Json out = Json::object();
-  for (const auto& path : paths_) copy_path(object, out, path);
-  return out;
 }
 
 Result<NameFilter, std::string> NameFilter::parse(const std::string& text, bool is_regex) {
@@ -253,34 +235,15 @@ void send_list(std::shared_ptr<const Request> request, Responder responder, List
   task->go_on(responder);
 }
 
-Response list_response(const Request& request, const std::vector<Json>& objects) {
-  static const std::string kNone;
-  Listing listing;
-  listing.count = objects.size();
-  listing.name = [&](size_t i) -> std::string_view {
-    const auto found = objects[i].find("name");
-    return found != objects[i].end() && found->is_string() ? found->get_ref<const std::string&>()
-                                                           : kNone;
-  };
-  listing.render = [&](size_t i, const Fields&) { return objects[i]; };
-  ListWriter writer(request, listing);
-  while (!writer.prepare()) {
-  }
-  Response response = writer.take();
-  while (response.status == 200 && writer.write(response.body)) {
-  }
+Response object_response(const Request& request, const PutFields& render) {
+  auto query = ListQuery::parse(request);
+  if (!query) return Response::bad_request(query.error());
+  Response response;
+  write_object(response.body, Fields(query->columns), render);
   return response;
 }
 
-Response object_response(const Request& request, const std::function<Json(const Fields&)>& render) {
-  auto query = ListQuery::parse(request);
-  if (!query) return Response::bad_request(query.error());
-  const Fields fields(query->columns);
-  return Response::json(fields.cut(render(fields)));
-}
-
-void send_object(const Request& request, const Responder& responder,
-                 const std::function<Json(const Fields&)>& render,
+void send_object(const Request& request, const Responder& responder, const PutFields& render,
                  std::vector<std::pair<std::string, Listing>> lists) {
   Response start = object_response(request, render);
   if (start.status != 200) return responder.send(std::move(start));
@@ -298,7 +261,7 @@ void send_object(const Request& request, const Responder& responder,
     if (row == 0) text += '"' + name + "\":[";
     for (const size_t until = std::min(listing.count, row + kRowsPerSlice); row < until; ++row) {
       if (row > 0) text += ',';
-      text += json_text(listing.render(row, Fields()));
+      write_row(text, {}, listing, row);
     }
     if (row < listing.count) return true;
     row = 0;

@@ -1,5 +1,6 @@
 #pragma once
 
+#include <concepts>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -19,47 +20,6 @@ namespace tarry::http {
 /// reason for a 400.
 Result<uint64_t, std::string> query_integer(const Request& request, const std::string& name,
                                             uint64_t fallback, uint64_t min, uint64_t max);
-
-/// Which fields of an object are worth making: all, or those that `columns` and `sort` name (dotted
-/// paths). A renderer asks for its top-level fields, so that sorting 10,000
-/// queues by one number costs one number each.
-class Fields {
- public:
-  Fields() = default;  // all
-  explicit Fields(std::vector<std::string> paths) : paths_(std::move(paths)) {}
-  bool all() const { return paths_.empty(); }
-  /// With a `key`, it tells whether that is wanted in the object below.
-  bool wants(std::string_view top_level, std::string_view key = "") const;
-  /// Keeps what the paths name, at any depth.
-  Json cut(const Json& object) const;
-
- private:
-  std::vector<std::string> paths_;
-};
-
-/// Builds an object field by field, the unwanted ones left out without being computed.
-class ObjectWriter {
- public:
-  explicit ObjectWriter(const Fields& fields, Json start = Json::object())
-      : fields_(fields), object_(std::move(start)) {}
-  template <class Make>
-  void lazy(std::string_view name, Make make) {
-    if (fields_.wants(name)) object_[std::string(name)] = make();
-  }
-  template <class Value>
-  void put(const char* name, Value&& value) {
-    if (fields_.wants(name)) object_[name] = std::forward<Value>(value);
-  }
-  /// Null for "": RabbitMQ's way of saying "none".
-  void put_name_or_null(const char* name, const std::string& value) {
-    if (fields_.wants(name)) object_[name] = text_or_null(value);
-  }
-  Json take() { return std::move(object_); }
-
- private:
-  const Fields& fields_;
-  Json object_;
-};
 
 /// The `name` parameter of a list: a part of a name or a regular expression, ignoring case. One
 /// filter serves one pass over the names, on one thread.
@@ -101,23 +61,33 @@ struct Omitted {
   size_t before_page = 0, after_page = 0;
 };
 
+/// Puts the fields of an object. The writer wants only those that `columns` or `sort` names, so
+/// that sorting 10,000 queues by one number costs one number each.
+using PutFields = std::function<void(JsonWriter&)>;
+
 /// What is listed: `count` things, each with a name and as an object. For send_list the functions
 /// hold what they refer to.
 struct Listing {
   size_t count = 0;
   std::function<std::string_view(size_t)> name;
-  std::function<Json(size_t, const Fields&)> render;
+  std::function<void(JsonWriter&, size_t)> render;
   Omitted omitted;
 };
 
 /// Makes a Listing that owns `rows`. `name` takes a row, and may be a pointer to a member. `render`
-/// takes a row and the Fields.
+/// takes a writer and a row, and puts its fields. If the rows are few, it may instead take only the
+/// row and return an object.
 template <class Row, class Name, class Render>
 Listing listing_of(std::vector<Row> rows, Name name, Render render) {
   const auto kept = std::make_shared<const std::vector<Row>>(std::move(rows));
   return {kept->size(),
           [kept, name](size_t i) -> std::string_view { return std::invoke(name, (*kept)[i]); },
-          [kept, render](size_t i, const Fields& fields) { return render((*kept)[i], fields); },
+          [kept, render](JsonWriter& out, size_t i) {
+            if constexpr (std::invocable<Render, const Row&>)
+              put_fields(out, render((*kept)[i]));
+            else
+              render(out, (*kept)[i]);
+          },
           {}};
 }
 
@@ -126,13 +96,10 @@ Listing listing_of(std::vector<Row> rows, Name name, Render render) {
 /// "filtered_count": 250, ...}. It is worked on and written in slices of some milliseconds, so that
 /// other requests are served in between.
 void send_list(std::shared_ptr<const Request> request, Responder responder, Listing listing);
-/// The same at once, over a few objects that are there already.
-Response list_response(const Request& request, const std::vector<Json>& objects);
 /// One object, with `columns` applied.
-Response object_response(const Request& request, const std::function<Json(const Fields&)>& render);
+Response object_response(const Request& request, const PutFields& render);
 /// The same for an object with fields that are long lists, which are written in slices.
-void send_object(const Request& request, const Responder& responder,
-                 const std::function<Json(const Fields&)>& render,
+void send_object(const Request& request, const Responder& responder, const PutFields& render,
                  std::vector<std::pair<std::string, Listing>> lists);
 
 }  // namespace tarry::http

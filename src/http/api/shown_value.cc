@@ -53,6 +53,11 @@ void ShownValues::read(const Route& route, const Request& request,
   if (match.route == nullptr) return then({});
   get->captures = std::move(match.captures);
   if (!match.route->query_capture.empty()) get->captures.push_back(request.capture(captures));
+  // Making and parsing a whole object could take longer than the change.
+  const std::string_view part = row.part;
+  if (part.empty() && !row.fields.empty() && !row.fields.starts_with('-'))
+    std::ranges::replace(get->query.emplace_back("columns", row.fields).second, ' ', ',');
+  if (part.rfind('/') == 0) get->query.emplace_back("columns", part.substr(1));
   const Responder to =
       reader_.adopt(Responder(std::make_shared<CallingSink>([row, then](const Response& shown) {
         then({value_in(row, shown), shown.status, version_of(shown)});

@@ -10,9 +10,9 @@
 
 namespace tarry::http {
 
-/// Returns those counters that belong to `part`, each with its `_details`.
-Json overview_counters_json(OverviewPart part, const OverviewInfo& info,
-                            const HistoryBook::View& view, HistoryRange range);
+/// Puts those counters that belong to `part`, each with its `_details`.
+void put_overview_counters(JsonWriter& out, OverviewPart part, const OverviewInfo& info,
+                           const HistoryBook::View& view, HistoryRange range);
 
 /// What a request wants of the past: lengths_age and lengths_incr, msg_rates_...,
 /// data_rates_..., node_stats_..., in seconds. Nothing said: only rates.
@@ -22,17 +22,21 @@ struct StatsRange {
   static Result<StatsRange, std::string> parse(const Request& request);
 };
 
-/// `{"rate": 2.0}`, and with a range `samples` (newest first: {"sample", "timestamp"} with ms since
-/// 1970), `avg`, `avg_rate`, and `since` for the beginning of the history. With a `figure`, that
-/// includes the stored week.
-Json details_json(const HistoryBook::View& view, size_t value, HistoryRange range,
-                  std::optional<Figure> figure = {});
-/// Returns the details of a queue figure that has a history.
-Json details_json(const HistoryBook::View& view, Figure figure, HistoryRange range);
+/// Puts the `_details` of `field`: `{"rate": 2.0}`, and with a range `samples` (newest first:
+/// {"sample", "timestamp"} with ms since 1970), `avg`, `avg_rate`, and `since` for the beginning of
+/// the history. With a `figure`, that includes the stored week.
+void put_details(JsonWriter& out, std::string_view field, const HistoryBook::View& view,
+                 size_t value, HistoryRange range, std::optional<Figure> figure = {});
+/// Puts the details of a queue figure that has a history.
+void put_details(JsonWriter& out, std::string_view field, const HistoryBook::View& view,
+                 Figure figure, HistoryRange range);
 /// Returns "<field>_details".
 std::string details_name(std::string_view field);
-/// Returns the wanted part of message_stats of a queue, a vhost or all queues. An `internal` queue
-/// has only the counters of a companion.
-Json message_stats_json(const QueueNumbers& numbers, const HistoryBook::View& view,
-                        HistoryRange range, const Fields& fields = {}, bool internal = false);
+/// Puts the fields of the message_stats of a queue, a vhost or all queues. An `internal` queue has
+/// only the counters of a companion.
+void put_message_stats(JsonWriter& out, const QueueNumbers& numbers, const HistoryBook::View& view,
+                       HistoryRange range, bool internal = false);
+/// Picks rows of the table of figures, so that a list need not walk all of it for each queue.
+std::vector<const FigureRow*> figure_rows(bool (*is_wanted)(const FigureRow&));
+
 }  // namespace tarry::http

@@ -81,57 +81,65 @@ Json breaker_json(const BreakerLook& breaker, TimeOfDay day) {
           {"spares", breaker.spares}};
 }
 
-Json flow_json(const FlowInfo& info, TimeOfDay day) {
+void put_flow_settings(JsonWriter& out, const FlowInfo& info) {
   const FlowSettings defaults;
-  Json out{{"declared", to_json(info.declared)},
-           {"override", to_json(info.changes)},
-           {"rule", nullptr},
-           {"policy", nullptr},
-           {"effective",
-            {{"group_order", "none"},
-             {"breaker_probe_max", defaults.breaker_probe_max_ms},
-             {"breaker_hold_max", defaults.breaker_hold_max_ms},
-             {"isolate_suspects", false},
-             {"job_keep", "last"},
-             {"retry_rejected", false}}},
-           {"skipped", Json::array()},
-           {"paused", info.pause.has_value()},
-           {"pause", nullptr},
-           {"groups", info.numbers[Figure::groups]},
-           {"groups_halted", info.numbers[Figure::groups_halted]},
-           {"groups_planned", info.numbers[Figure::groups_planned]},
-           {"groups_breaker_open", info.numbers[Figure::groups_breaker_open]},
-           {"workers_failing", info.numbers[Figure::workers_failing]},
-           {"without_key", info.look.without_key},
-           {"held_back", info.numbers[Figure::held_back]},
-           {"unsorted", info.numbers[Figure::unsorted]},
-           {"suspects", info.numbers[Figure::suspects]},
-           {"exceptions", info.exceptions},
-           {"rate_reached", info.look.rate_reached},
-           {"breaker", breaker_json(info.look.breaker, day)},
-           {"held", held_json(info, day)}};
-  if (!info.rule.empty()) {
-    Json& rule = out[info.is_policy ? "policy" : "rule"] = to_json(info.rule_values);
-    rule["name"] = info.rule;
-  }
-  out["protection"] = text_or_null(info.protection);
-  out["effective"].update(to_json(info.effective));
+  Json declared = to_json(info.declared), sources;
+  Json effective{{"group_order", "none"},
+                 {"breaker_probe_max", defaults.breaker_probe_max_ms},
+                 {"breaker_hold_max", defaults.breaker_hold_max_ms},
+                 {"isolate_suspects", false},
+                 {"job_keep", "last"},
+                 {"retry_rejected", false}};
+  effective.update(to_json(info.effective));
   for (const SettingKey& key : kFlowRows) {
     // As for retries, these two have every key, and a setting without a value has no source.
-    out["declared"].emplace(key.name, nullptr);
-    if (out["effective"][key.name].is_null()) continue;
+    declared.emplace(key.name, nullptr);
+    if (effective[key.name].is_null()) continue;
     const QueueSetting* setting = find_in_effect(info.settings, key.name);
-    out["sources"][key.name] = setting ? setting->source_word() : "default";
+    sources[key.name] = setting ? setting->source_word() : "default";
   }
-  for (const auto& [key, reason] : info.skipped)
-    out["skipped"].push_back({{"setting", key->name}, {"reason", key->name + (" " + reason)}});
-  if (const auto& pause = info.pause) {
-    out["pause"] = {
-        {"note", text_or_null(pause->note)},
-        {"since", pause->since_ms},
-        {"until", pause->until_ms ? Json(day.from_broker_ms(*pause->until_ms)) : Json()}};
+  out.put("declared", declared);
+  out.put("effective", effective);
+  out.put("sources", sources);
+}
+
+void put_flow_fields(JsonWriter& out, const FlowInfo& info, TimeOfDay day) {
+  if (out.wants("declared") || out.wants("effective") || out.wants("sources"))
+    put_flow_settings(out, info);
+  out.put("override", info.changes);
+  Json rule = info.rule.empty() ? Json() : to_json(info.rule_values);
+  if (!info.rule.empty()) rule["name"] = info.rule;
+  out.put(info.is_policy ? "policy" : "rule", rule);
+  out.put(info.is_policy ? "rule" : "policy", nullptr);
+  out.put_name_or_null("protection", info.protection);
+  out.array("skipped", [&] {
+    for (const auto& [key, reason] : info.skipped)
+      out.value(Json{{"setting", key->name}, {"reason", key->name + (" " + reason)}});
+  });
+  const auto& pause = info.pause;
+  out.put("paused", pause.has_value());
+  if (!pause) {
+    out.put("pause", nullptr);
+  } else {
+    out.object("pause", [&] {
+      out.put_name_or_null("note", pause->note);
+      out.put("since", pause->since_ms);
+      out.put("until", pause->until_ms ? Json(day.from_broker_ms(*pause->until_ms)) : Json());
+    });
   }
-  return out;
+  out.put("groups", info.numbers[Figure::groups]);
+  out.put("groups_halted", info.numbers[Figure::groups_halted]);
+  out.put("groups_planned", info.numbers[Figure::groups_planned]);
+  out.put("groups_breaker_open", info.numbers[Figure::groups_breaker_open]);
+  out.put("workers_failing", info.numbers[Figure::workers_failing]);
+  out.put("without_key", info.look.without_key);
+  out.put("held_back", info.numbers[Figure::held_back]);
+  out.put("unsorted", info.numbers[Figure::unsorted]);
+  out.put("suspects", info.numbers[Figure::suspects]);
+  out.put("exceptions", info.exceptions);
+  out.put("rate_reached", info.look.rate_reached);
+  out.lazy("breaker", [&] { return breaker_json(info.look.breaker, day); });
+  out.lazy("held", [&] { return held_json(info, day); });
 }
 
 Json group_json(const GroupLook& group) {
@@ -147,10 +155,11 @@ Json group_json(const GroupLook& group) {
 
 void get_flow(Context& context, std::shared_ptr<Request> request, Responder responder) {
   const TimeOfDay day = context.broker.node->time_of_day();
-  context.broker.flows->show(queue_request(*request),
-                             answer_by(std::move(responder), [day](const FlowInfo& info) {
-                               return Response::json(flow_json(info, day));
-                             }));
+  context.broker.flows->show(
+      queue_request(*request),
+      answer_by(std::move(responder), [request, day](const FlowInfo& info) {
+        return object_response(*request, [&](JsonWriter& out) { put_flow_fields(out, info, day); });
+      }));
 }
 
 /// Returns the body of a change, which is {} for a DELETE. A parameter such as dry_run is refused,

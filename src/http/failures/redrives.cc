@@ -188,7 +188,7 @@ void list_redrives(Context& context, std::shared_ptr<Request> request, Responder
   VhostFilter visible(context, request->caller);
   std::vector<RedriveInfo> redrives = context.broker.retries->redrives();
   std::erase_if(redrives, [&](const RedriveInfo& info) { return !visible(info.vhost); });
-  const auto render = [&context, request](const RedriveInfo& info, const Fields&) {
+  const auto render = [&context, request](const RedriveInfo& info) {
     return redrive_json(context, *request, info);
   };
   send_list(request, std::move(responder),

@@ -104,8 +104,7 @@ Listing list_rules(Context& context, const Request& request) {
   }
   return listing_of(
       std::move(states),
-      [](const RetryRuleState& state) -> std::string_view { return state.rule.name; },
-      [](const RetryRuleState& state, const Fields&) { return rule_json(state); });
+      [](const RetryRuleState& state) -> std::string_view { return state.rule.name; }, rule_json);
 }
 
 Response get_rule(Context& context, const Request& request) {

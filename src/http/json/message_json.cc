@@ -36,14 +36,15 @@ ShownMessage shown_message(GotMessage message, bool base64, std::optional<uint64
   const uint64_t bytes = message.body.size() + message.omitted_bytes;
   if (truncate && message.body.size() > *truncate) message.body.resize(*truncate);
   const bool as_text = !base64 && is_utf8(message.body);
-  return {Json{{"payload_bytes", bytes},
-               {"redelivered", message.redelivered},
-               {"exchange", message.exchange},
-               {"routing_key", message.routing_key},
-               {"message_count", message.message_count},
-               {"properties", properties_json(message.header)},
-               {"payload_encoding", as_text ? "string" : "base64"}},
-          std::move(message.body), as_text};
+  Json out;
+  out["payload_bytes"] = bytes;
+  out["redelivered"] = message.redelivered;
+  out["exchange"] = std::move(message.exchange);
+  out["routing_key"] = std::move(message.routing_key);
+  out["message_count"] = message.message_count;
+  out["properties"] = properties_json(message.header);
+  out["payload_encoding"] = as_text ? "string" : "base64";
+  return {std::move(out), std::move(message.body), as_text};
 }
 
 ShownMessage shown_stored(WaitingMessage& message, bool base64) {
@@ -103,7 +104,7 @@ BodyWriter messages_writer(size_t count, std::function<ShownMessage(size_t)> sho
         if (next > 0) text += between;
         message = show(next++);
         at = 0;
-        text += json_text(std::exchange(message->fields, Json()));
+        JsonWriter(text).value(std::exchange(message->fields, Json()));
         text.back() = ',';
         text += R"("payload":")";
       }

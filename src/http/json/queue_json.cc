@@ -15,112 +15,101 @@ namespace tarry::http {
 namespace {
 
 /// Lists the reasons that have occurred.
-Json by_reason_json(const QueueNumbers& numbers, Figure figure) {
-  Json out = Json::object();
+void put_reasons(JsonWriter& out, const QueueNumbers& numbers, Figure figure) {
   for (const DeathReason reason : kDeathReasons) {
     const uint64_t count = numbers.of_reason(figure, reason);
-    if (count > 0) out[death_reason_name(reason)] = count;
+    if (count > 0) out.put(death_reason_name(reason), count);
   }
-  return out;
 }
 
 /// `p99_ms` is the upper bound of the bucket that contains the 99th percentile. It is null if there
 /// are no values, or if that is the last bucket, which has no bound.
-Json histogram_json(const QueueNumbers& numbers, Figure figure) {
+void put_histogram(JsonWriter& out, const QueueNumbers& numbers, Figure figure) {
   const uint64_t count = numbers[figure];
   uint64_t so_far = 0;
-  Json p99;
-  for (size_t i = 0; i < kHistogramBoundsMs.size() && count > 0 && p99.is_null(); ++i) {
+  std::optional<uint64_t> p99;
+  for (size_t i = 0; i < kHistogramBoundsMs.size() && count > 0 && !p99; ++i) {
     so_far += numbers.buckets(figure)[i];
     if (so_far >= count - count / 100) p99 = kHistogramBoundsMs[i];
   }
-  return Json{{"count", count},
-              {"mean_ms", count > 0 ? Json(numbers.sum_ms(figure) / count) : Json()},
-              {"p99_ms", p99}};
+  out.put("count", count);
+  out.put("mean_ms", count > 0 ? std::optional(numbers.sum_ms(figure) / count) : std::nullopt);
+  out.put("p99_ms", p99);
 }
 
-Json figure_json(Management& broker, const QueueNumbers& numbers, const FigureRow& row) {
+void write_figure(JsonWriter& out, NodeOperations& node, const QueueNumbers& numbers,
+                  const FigureRow& row) {
   switch (row.shape) {
     case FigureShape::by_reason:
-      return by_reason_json(numbers, row.figure);
+      return out.object([&] { put_reasons(out, numbers, row.figure); });
     case FigureShape::histogram:
-      return histogram_json(numbers, row.figure);
+      return out.object([&] { put_histogram(out, numbers, row.figure); });
     case FigureShape::consumer_use:
-      return numbers.consumer_capacity(broker.node->now().ns);
+      return out.value(numbers.consumer_capacity(node.now().ns));
     case FigureShape::single:
     case FigureShape::computed:
       break;
   }
+  using enum FigureUnit;
   const uint64_t value = numbers[row.figure];
-  if (row.unit == FigureUnit::age_ms)
-    return value == 0 ? Json() : Json(figure_age_ms(value, broker.node->now().floor_ms()));
-  if ((row.unit == FigureUnit::duration_ms || row.unit == FigureUnit::epoch_s) && value == 0)
-    return {};
-  if (row.unit != FigureUnit::time_ms) return value;
-  return value == 0 ? Json() : Json(broker.node->time_of_day().from_broker_ms(value));
+  if (value == 0 &&
+      (row.unit == age_ms || row.unit == duration_ms || row.unit == epoch_s || row.unit == time_ms))
+    return out.value(nullptr);
+  if (row.unit == age_ms) return out.value(figure_age_ms(value, node.now().floor_ms()));
+  out.value(row.unit == time_ms ? node.time_of_day().from_broker_ms(value) : value);
 }
 
-Json retry_stats_json(Management& broker, const QueueNumbers& numbers) {
-  Json out = Json::object();
-  for (const FigureRow& row : kFigureTable) {
-    if (!row.retry_stat.empty())
-      out[std::string(row.retry_stat)] = figure_json(broker, numbers, row);
-  }
-  return out;
-}
-
-void put_figures(ObjectWriter& out, Management& broker, QueueType type,
-                 const QueueNumbers& numbers) {
-  for (const FigureRow& row : kFigureTable) {
-    if (row.needs_stream && type != QueueType::stream) continue;
-    if (!row.field.empty()) out.lazy(row.field, [&] { return figure_json(broker, numbers, row); });
+void put_figures(JsonWriter& out, NodeOperations& node, QueueType type, const QueueNumbers& numbers,
+                 bool in_list) {
+  static const auto kFields = figure_rows([](const FigureRow& row) { return !row.field.empty(); });
+  static const auto kRetryStats =
+      figure_rows([](const FigureRow& row) { return !row.retry_stat.empty(); });
+  for (const FigureRow* row : kFields) {
+    if (row->needs_stream && type != QueueType::stream) continue;
+    if (row->figure == Figure::head_timestamp_s && !in_list) continue;
+    if (out.field(row->field)) write_figure(out, node, numbers, *row);
   }
   out.put("messages_waiting", messages_waiting(numbers));
-  out.lazy("retry_stats", [&] { return retry_stats_json(broker, numbers); });
+  out.object("retry_stats", [&] {
+    for (const FigureRow* row : kRetryStats) {
+      if (out.field(row->retry_stat)) write_figure(out, node, numbers, *row);
+    }
+  });
   // RabbitMQ has these names, and leaves them out while nothing waits.
   for (const auto& [field, figure] : {std::pair{"next_delayed_at", Figure::next_due_ms},
                                       std::pair{"last_delayed_at", Figure::last_due_ms}}) {
     if (const uint64_t ms = numbers[figure]; ms != 0)
-      out.lazy(field, [&] { return Json(broker.node->time_of_day().from_broker_ms(ms)); });
+      out.lazy(field, [&] { return node.time_of_day().from_broker_ms(ms); });
   }
 }
 
-/// The `<field>_details` of a queue. The names are built once, because a listing asks for them for
-/// every queue.
-const std::vector<std::pair<Figure, std::string>>& details_fields() {
-  static const auto kFields = [] {
-    std::vector<std::pair<Figure, std::string>> all;
-    for (const FigureRow& row : kFigureTable) {
-      if (row.details) all.emplace_back(row.figure, details_name(row.field));
-    }
-    return all;
+const std::vector<const FigureRow*>& rows_with_details() {
+  static const auto kRows = figure_rows([](const FigureRow& row) { return row.details; });
+  return kRows;
+}
+
+bool wants_rates(const JsonWriter& out) {
+  static const auto kNames = [] {
+    std::vector<std::string> names{"message_stats", "messages_waiting_details"};
+    for (const FigureRow* row : rows_with_details()) names.push_back(details_name(row->field));
+    return names;
   }();
-  return kFields;
+  return std::ranges::any_of(kNames, [&](const std::string& name) { return out.wants(name); });
 }
 
-bool wants_rates(const Fields& fields) {
-  return fields.wants("message_stats") || fields.wants("messages_waiting_details") ||
-         std::ranges::any_of(details_fields(),
-                             [&](const auto& one) { return fields.wants(one.second); });
-}
-
-void put_rates(Context& context, ObjectWriter& out, const QueueInfo& queue, const Fields& fields,
-               const StatsRange& range) {
+void put_rates(JsonWriter& out, Context& context, const QueueInfo& queue, const StatsRange& range) {
   const QueueNumbers& numbers = queue.numbers;
   const QueueValues values =
       queue.internal ? internal_queue_values(numbers) : queue_values(numbers);
   const auto view = context.monitor.history.look(queue.id, values, stats_now());
-  out.lazy("message_stats", [&] {
-    return message_stats_json(numbers, view, range.msg_rates, fields, queue.internal);
-  });
-  for (const auto& [figure, name] : details_fields()) {
+  out.object("message_stats",
+             [&] { put_message_stats(out, numbers, view, range.msg_rates, queue.internal); });
+  for (const FigureRow* row : rows_with_details()) {
+    const Figure figure = row->figure;
     if (queue.internal && figure != Figure::messages && figure != Figure::ready) continue;
-    const Figure source = queue.internal ? Figure::delayed : figure;
-    out.lazy(name, [&] { return details_json(view, source, range.lengths); });
+    put_details(out, row->field, view, queue.internal ? Figure::delayed : figure, range.lengths);
   }
-  if (queue.internal) return;
-  out.lazy("messages_waiting_details",
-           [&] { return details_json(view, kWaitingValue, range.lengths); });
+  if (!queue.internal) put_details(out, "messages_waiting", view, kWaitingValue, range.lengths);
 }
 
 /// The connection that an exclusive queue belongs to.
@@ -131,14 +120,12 @@ Json owner_json(Context& context, const QueueInfo& queue) {
   return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};
 }
 
-Json flow_features_json(const FlowSettings* flow) {
-  Json out = Json::array();
-  if (flow == nullptr) return out;
+void write_flow_features(JsonWriter& out, const FlowSettings* flow) {
+  if (flow == nullptr) return;
   if (flow->group_by && flow->takes_turns)
-    out.push_back(flow->group_order == GroupOrder::none ? "groups" : "order");
-  if (flow->rate || flow->group_rate) out.push_back("rate");
-  if (flow->breaker_failures > 0) out.push_back("breaker");
-  return out;
+    out.value(flow->group_order == GroupOrder::none ? "groups" : "order");
+  if (flow->rate || flow->group_rate) out.value("rate");
+  if (flow->breaker_failures > 0) out.value("breaker");
 }
 
 /// RabbitMQ has no type for rejections alone, and `all` is the one that also delays both kinds.
@@ -159,15 +146,13 @@ std::string delayed_retry_text(const QueueInfo& queue) {
 
 }  // namespace
 
-Json totals_json(bool FigureRow::*shown, const QueueNumbers& totals, const HistoryBook::View& view,
-                 HistoryRange range) {
-  Json out = Json::object();
+void put_totals(JsonWriter& out, bool FigureRow::* shown, const QueueNumbers& totals,
+                const HistoryBook::View& view, HistoryRange range) {
   for (const FigureRow& row : kFigureTable) {
     if (!(row.*shown) && !(row.needs_stream && row.in_overview)) continue;
-    out[std::string(row.field)] = totals[row.figure];
-    if (row.details) out[details_name(row.field)] = details_json(view, row.figure, range);
+    out.put(row.field, totals[row.figure]);
+    if (row.details) put_details(out, row.field, view, row.figure, range);
   }
-  return out;
 }
 
 QueueNumbers listed_companion_numbers(const QueueNumbers& companion) {
@@ -177,9 +162,8 @@ QueueNumbers listed_companion_numbers(const QueueNumbers& companion) {
   return numbers;
 }
 
-Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
-                const StatsRange& range, bool in_list) {
-  ObjectWriter out(fields);
+void put_queue_fields(JsonWriter& out, Context& context, const QueueInfo& queue,
+                      const StatsRange& range, bool in_list) {
   out.put("name", queue.name);
   out.put("vhost", queue.vhost);
   out.put("type", queue_type_name(queue.type));
@@ -189,12 +173,12 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   out.put("auto_delete", queue.auto_delete);
   out.put("internal", queue.internal);
   if (queue.internal) out.put("owner", queue.owner);
-  out.lazy("arguments", [&] { return to_json(queue.arguments); });
-  out.lazy("effective_arguments", [&] { return Json(queue.effective_arguments); });
+  out.put("arguments", queue.arguments);
+  out.put("effective_arguments", queue.effective_arguments);
   out.put("state", queue.numbers[Figure::paused] != 0 ? "paused" : "running");
   out.put("node", context.node);
   if (queue.type == QueueType::stream)
-    out.lazy("readers", [&] { return Json{{context.node, queue.numbers[Figure::consumers]}}; });
+    out.object("readers", [&] { out.put(context.node, queue.numbers[Figure::consumers]); });
   if (queue.type == QueueType::quorum || queue.type == QueueType::stream) {
     out.put("leader", context.node);
     const auto members = [&context](bool only_running) {
@@ -207,30 +191,31 @@ Json queue_json(Context& context, const QueueInfo& queue, const Fields& fields,
   }
   out.put_name_or_null("policy", queue.policy);
   out.put_name_or_null("operator_policy", queue.operator_policy);
-  out.lazy("effective_policy_definition",
-           [&] { return to_json(queue.effective_policy_definition); });
-  out.put("exclusive_consumer_tag", Json());
-  out.put("single_active_consumer_tag", Json());
+  out.put("effective_policy_definition", queue.effective_policy_definition);
+  if (in_list) {
+    out.put("exclusive_consumer_tag", nullptr);
+    out.put("single_active_consumer_tag", nullptr);
+  }
   out.put("storage_version", 1);
-  const Json no_limit = queue.asks_for_no_limit ? Json("unlimited") : Json();
-  out.put("delivery_limit", queue.delivery_limit ? Json(*queue.delivery_limit) : no_limit);
+  if (!queue.delivery_limit && queue.asks_for_no_limit)
+    out.put("delivery_limit", "unlimited");
+  else
+    out.put("delivery_limit", queue.delivery_limit);
   out.put("retry_enabled", queue.retry_enabled);
-  out.lazy("delayed_retry", [&] { return Json(delayed_retry_text(queue)); });
+  out.lazy("delayed_retry", [&] { return delayed_retry_text(queue); });
   out.put("keeps_jobs", queue.keeps_jobs);
   out.put_name_or_null("retry_rule", queue.retry_rule);
-  out.lazy("flow_features", [&] { return flow_features_json(queue.flow.get()); });
-  out.put("dead_letter_exchange", or_null(queue.dead_letter_exchange));
+  out.array("flow_features", [&] { write_flow_features(out, queue.flow.get()); });
+  out.put("dead_letter_exchange", queue.dead_letter_exchange);
   out.put_name_or_null("dead_letter_queue", queue.dead_letter_queue);
   put_idle_since(out, context, static_cast<int64_t>(queue.numbers[Figure::active_at_ns]));
   const bool is_companion = queue.internal && is_companion_name(queue.name);
   if (is_companion) out.put("owner_messages_delayed", queue.numbers[Figure::ready]);
-  if (is_companion && in_list) {
-    put_figures(out, context.broker, queue.type, listed_companion_numbers(queue.numbers));
-  } else {
-    put_figures(out, context.broker, queue.type, queue.numbers);
-    if (wants_rates(fields)) put_rates(context, out, queue, fields, range);
-  }
-  return out.take();
+  NodeOperations& node = *context.broker.node;
+  if (is_companion && in_list)
+    return put_figures(out, node, queue.type, listed_companion_numbers(queue.numbers), in_list);
+  put_figures(out, node, queue.type, queue.numbers, in_list);
+  if (wants_rates(out)) put_rates(out, context, queue, range);
 }
 
 }  // namespace tarry::http

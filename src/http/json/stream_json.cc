@@ -29,7 +29,7 @@ Json point_json(const StreamPoint& point) {
 
 Listing reader_listing(std::vector<StreamReaderInfo> readers) {
   return listing_of(std::move(readers), &StreamReaderInfo::name,
-                    [](const StreamReaderInfo& reader, const Fields&) {
+                    [](const StreamReaderInfo& reader) {
                       return Json{{"name", reader.name},
                                   {"kind", reader_kind(reader)},
                                   {"connected", reader.connected},

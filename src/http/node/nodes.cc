@@ -23,62 +23,66 @@ Json applications_json(const std::string& version) {
   return Json::array({{{"name", "tarrymq"}, {"description", "TarryMQ"}, {"version", version}}});
 }
 
-Json node_json(Context& context, const StatsRange& range) {
+const Json& fixed_node() {
+  static const Json kFields{{"type", "disc"},
+                            {"running", true},
+                            {"os_pid", std::to_string(getpid())},
+                            {"processors", std::thread::hardware_concurrency()},
+                            {"mem_calculation_strategy", "rss"},
+                            {"proc_used", 1},
+                            {"proc_total", 1048576},
+                            {"run_queue", 0},
+                            {"rates_mode", "basic"},
+                            {"net_ticktime", 60},
+                            {"partitions", Json::array()},
+                            {"cluster_links", Json::array()},
+                            {"auth_mechanisms", enabled({"PLAIN", "AMQPLAIN"})},
+                            {"exchange_types", exchange_types_json()},
+                            {"contexts", Json::array()},
+                            {"enabled_plugins", Json::array({"rabbitmq_management"})}};
+  return kFields;
+}
+
+void put_node(JsonWriter& out, Context& context, const StatsRange& range) {
   const OverviewInfo info = context.broker.node->overview({});
   const NodeFigures f = node_figures(context.monitor);
-  const auto view =
-      context.monitor.history.look(kNodeThing, node_values(context.monitor), stats_now());
+  const auto view = context.monitor.history.look(kNodeThing, node_values(f), stats_now());
   const auto all = context.monitor.history.look(kOverviewThing, overview_values(info), stats_now());
-  Json out{
-      {"name", context.node},
-      {"type", "disc"},
-      {"running", true},
-      {"uptime", info.uptime_ms},
-      {"os_pid", std::to_string(getpid())},
-      {"processors", std::thread::hardware_concurrency()},
-      {"mem_used", f.memory_bytes},
-      {"mem_limit", f.memory_limit},
-      {"mem_alarm", info.memory_alarm},
-      {"mem_calculation_strategy", "rss"},
-      {"disk_free", f.disk_free},
-      {"disk_free_limit", info.facts.disk_free_min_bytes},
-      {"disk_free_alarm", info.disk_alarm},
-      {"disk_total", f.disk_total},
-      {"fd_used", f.descriptors},
-      {"fd_total", f.descriptors_max},
-      {"sockets_used", f.connections},
-      {"sockets_total", f.descriptors_max},
-      {"proc_used", 1},
-      {"proc_total", 1048576},
-      {"run_queue", 0},
-      {"cpu_user_time", f.cpu_user_ms},
-      {"cpu_system_time", f.cpu_system_ms},
-      {"rates_mode", "basic"},
-      {"being_drained",
-       context.process != nullptr && context.process->drain().phase != DrainState::Phase::none},
-      {"db_dir", info.facts.data_dir},
-      {"config_files",
-       info.facts.config_file.empty() ? Json::array() : Json::array({info.facts.config_file})},
-      {"log_files", Json::array({info.facts.log_file.empty() ? "stderr" : info.facts.log_file})},
-      {"net_ticktime", 60},
-      {"partitions", Json::array()},
-      {"cluster_links", Json::array()},
-      {"applications", applications_json(info.version)},
-      {"auth_mechanisms", enabled({"PLAIN", "AMQPLAIN"})},
-      {"exchange_types", exchange_types_json()},
-      {"contexts", Json::array()},
-      {"enabled_plugins", Json::array({"rabbitmq_management"})}};
+  out.put("name", context.node);
+  put_fields(out, fixed_node());
+  out.put("uptime", info.uptime_ms);
+  out.put("mem_used", f.memory_bytes);
+  out.put("mem_limit", f.memory_limit);
+  out.put("mem_alarm", info.memory_alarm);
+  out.put("disk_free", f.disk_free);
+  out.put("disk_free_limit", info.facts.disk_free_min_bytes);
+  out.put("disk_free_alarm", info.disk_alarm);
+  out.put("disk_total", f.disk_total);
+  out.put("fd_used", f.descriptors);
+  out.put("fd_total", f.descriptors_max);
+  out.put("sockets_used", f.connections);
+  out.put("sockets_total", f.descriptors_max);
+  out.put("cpu_user_time", f.cpu_user_ms);
+  out.put("cpu_system_time", f.cpu_system_ms);
+  out.put("being_drained",
+          context.process != nullptr && context.process->drain().phase != DrainState::Phase::none);
+  out.put("db_dir", info.facts.data_dir);
+  out.put("config_files",
+          std::span(&info.facts.config_file, info.facts.config_file.empty() ? 0 : 1));
+  out.put("log_files", std::array{info.facts.log_file.empty() ? "stderr" : info.facts.log_file});
+  out.put("applications", applications_json(info.version));
   if (context.cluster != nullptr)
-    out.update(Json{{"role", "leader"}, {"in_sync", true}, {"has_figures", true}});
-  out["mem_used_details"] = details_json(view, kMemUsed, range.node_stats);
-  out["fd_used_details"] = details_json(view, kFdUsed, range.node_stats);
-  out["sockets_used_details"] = details_json(view, kSocketsUsed, range.node_stats);
-  out["disk_free_details"] = details_json(view, kDiskFree, range.node_stats);
-  out["cpu_time_ms_details"] = details_json(view, kCpuMs, range.node_stats);
-  const Json churn = overview_counters_json(OverviewPart::churn, info, all, range.node_stats);
-  for (const auto& [key, value] : churn.items())
-    if (key.ends_with("_details") && key != "queue_created_details") out[key] = value;
-  return out;
+    put_fields(out, Json{{"role", "leader"}, {"in_sync", true}, {"has_figures", true}});
+  put_details(out, "mem_used", view, kMemUsed, range.node_stats);
+  put_details(out, "fd_used", view, kFdUsed, range.node_stats);
+  put_details(out, "sockets_used", view, kSocketsUsed, range.node_stats);
+  put_details(out, "disk_free", view, kDiskFree, range.node_stats);
+  put_details(out, "cpu_time_ms", view, kCpuMs, range.node_stats);
+  for (size_t i = 0; i < std::size(kOverviewCounters); ++i) {
+    const auto& counter = kOverviewCounters[i];
+    if (counter.part == OverviewPart::churn && counter.count != &OverviewInfo::queues_created)
+      put_details(out, counter.name, all, kQueueValues + i, range.node_stats);
+  }
 }
 
 /// What is known of where the memory goes: messages in queues' tails, and the rest. RabbitMQ's
@@ -148,17 +152,22 @@ Json follower_json(const ClusterMember& member) {
 }
 
 /// The node that answers comes first, because many scripts read only the first of the list.
-Response list_nodes(Context& context, const Request& request) {
+Result<Listing, Response> list_nodes(Context& context, const Request& request) {
   const auto range = StatsRange::parse(request);
   if (!range) return Response::bad_request(range.error());
-  std::vector<Json> nodes;
-  nodes.push_back(node_json(context, *range));
+  using Node = std::pair<std::string, Json>;  // the name, and the fields of a follower
+  std::vector<Node> nodes{{context.node, nullptr}};
   const ClusterStatus status =
       context.cluster == nullptr ? ClusterStatus{} : context.cluster->status();
   for (const ClusterMember& member : status.members) {
-    if (member.name != status.node) nodes.push_back(follower_json(member));
-    }
-    return list_response(request, nodes);
+    if (member.name != status.node)
+      nodes.emplace_back(api_node_name(member.name), follower_json(member));
+  }
+  return listing_of(std::move(nodes), &Node::first,
+                    [&context, wanted = *range](JsonWriter& out, const Node& node) {
+                      node.second.is_null() ? put_node(out, context, wanted)
+                                            : put_fields(out, node.second);
+                    });
 }
 
 struct NamedNode {
@@ -179,8 +188,8 @@ NamedNode named_node(const Context& context, const std::string& name) {
 Response get_node(Context& context, const Request& request) {
   const NamedNode node = named_node(context, request.capture(0));
   if (!node.is_this_node && !node.follower) return Response::not_found();
-  return stats_response(request, [&](const Fields&, const StatsRange& range) {
-    return node.follower ? follower_json(*node.follower) : node_json(context, range);
+  return stats_response(request, [&](JsonWriter& out, const StatsRange& range) {
+    node.follower ? put_fields(out, follower_json(*node.follower)) : put_node(out, context, range);
   });
 }
 

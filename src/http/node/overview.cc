@@ -23,75 +23,83 @@ bool wants_only_alarms(const Request& request) {
 }
 
 /// Only administrators learn of an open login, because any other user could use it to become one.
-Json alarms_json(const OverviewInfo& info, const Caller& caller) {
-  return Json{{"disk_alarm", info.disk_alarm},
-              {"disk_alarm_reason", info.disk_alarm_reason},
-              {"read_alarm", !info.read_alarm.empty()},
-              {"read_alarm_reason", info.read_alarm},
-              {"memory_alarm", info.memory_alarm},
-              {"wipe", info.wipe},
-              {"wipe_reason", caller.administrator() ? info.wipe_reason : ""},
-              {"login_warning", caller.administrator() ? info.login_warning : ""}};
+void put_alarms(JsonWriter& out, const OverviewInfo& info, const Caller& caller) {
+  out.put("disk_alarm", info.disk_alarm);
+  out.put("disk_alarm_reason", info.disk_alarm_reason);
+  out.put("read_alarm", !info.read_alarm.empty());
+  out.put("read_alarm_reason", info.read_alarm);
+  out.put("memory_alarm", info.memory_alarm);
+  out.put("wipe", info.wipe);
+  out.put("wipe_reason", caller.administrator() ? info.wipe_reason : "");
+  out.put("login_warning", caller.administrator() ? info.login_warning : "");
 }
 
-Json listeners_json(const Context& context, const OverviewInfo& info) {
-  Json out = Json::array();
+void write_listeners(JsonWriter& out, const Context& context, const OverviewInfo& info) {
   for (const ListenerInfo& listener : info.listeners) {
     for (const std::string& address : listener.addresses) {
-      out.push_back(Json{{"node", context.node},
-                         {"protocol", listener.protocol},
-                         {"ip_address", address},
-                         {"port", listener.port}});
+      out.object([&] {
+        out.put("node", context.node);
+        out.put("protocol", listener.protocol);
+        out.put("ip_address", address);
+        out.put("port", listener.port);
+      });
     }
   }
-  return out;
+}
+
+const Json& fixed_overview() {
+  static const Json kFields{
+      {"product_name", "TarryMQ"},
+      {"product_commit", kCommit},
+      {"management_version", kCompatibleVersion},
+      {"rabbitmq_version", kCompatibleVersion},
+      {"erlang_version", ""},  // tools that list versions take none for a fault
+      {"erlang_full_version", ""},
+      {"rates_mode", "basic"},
+      {"statistics_db_event_queue", 0},
+      {"disable_stats", false},
+      {"enable_queue_totals", false},
+      {"is_op_policy_updating_enabled", true},
+      {"sample_retention_policies",
+       {{"global", {600, 3600, 28800, 86400}}, {"basic", {600, 3600}}, {"detailed", {600}}}},
+      {"exchange_types", exchange_types_json()},
+      {"contexts", Json::array()},
+      {"tags", Json::array()}};
+  return kFields;
 }
 
 /// `view`: of the broker as a whole (with what connections do), or of what the caller may see of
 /// it.
-Json overview_json(Context& context, const OverviewInfo& info, const HistoryBook::View& view,
-                   const Caller& caller, bool whole, const StatsRange& range) {
-  Json totals = totals_json(&FigureRow::in_overview, info.totals, view, range.lengths);
-  totals["messages_waiting"] = messages_waiting(info.totals);
-  totals["messages_waiting_details"] = details_json(view, kWaitingValue, range.lengths);
-  totals["messages_planned"] = info.totals[Figure::planned] - info.in_delayed_exchanges;
-  Json stats = message_stats_json(info.totals, view, range.msg_rates);
-  Json out{{"product_name", "TarryMQ"},
-           {"product_version", info.version},
-           {"product_commit", kCommit},
-           {"management_version", kCompatibleVersion},
-           {"rabbitmq_version", kCompatibleVersion},
-           {"erlang_version", ""},  // tools that list versions take none for a fault
-           {"erlang_full_version", ""},
-           {"cluster_name", cluster_name(context.monitor, info)},
-           {"node", context.node},
-           {"uptime", info.uptime_ms},
-           {"rates_mode", "basic"},
-           {"statistics_db_event_queue", 0},
-           {"disable_stats", false},
-           {"enable_queue_totals", false},
-           {"is_op_policy_updating_enabled", true},
-           {"sample_retention_policies",
-            {{"global", {600, 3600, 28800, 86400}}, {"basic", {600, 3600}}, {"detailed", {600}}}},
-           {"exchange_types", exchange_types_json()},
-           {"object_totals",
-            {{"connections", info.connections},
-             {"channels", info.channels},
-             {"exchanges", info.exchanges},
-             {"queues", info.queues},
-             {"consumers", info.consumers}}},
-           {"queue_totals", std::move(totals)},
-           {"listeners", listeners_json(context, info)},
-           {"contexts", Json::array()},
-           {"tags", Json::array()}};
-  out.update(alarms_json(info, caller));
-  if (whole) {
-    stats.update(overview_counters_json(OverviewPart::messages, info, view, range.msg_rates));
-    out.update(overview_counters_json(OverviewPart::traffic, info, view, range.data_rates));
-    out["churn_rates"] = overview_counters_json(OverviewPart::churn, info, view, range.msg_rates);
-  }
-  out["message_stats"] = std::move(stats);
-  return out;
+void put_overview(JsonWriter& out, Context& context, const OverviewInfo& info,
+                  const HistoryBook::View& view, bool whole, const StatsRange& range) {
+  put_fields(out, fixed_overview());
+  out.put("product_version", info.version);
+  out.lazy("cluster_name", [&] { return cluster_name(context.monitor, info); });
+  out.put("node", context.node);
+  out.put("uptime", info.uptime_ms);
+  out.array("listeners", [&] { write_listeners(out, context, info); });
+  out.object("object_totals", [&] {
+    out.put("connections", info.connections);
+    out.put("channels", info.channels);
+    out.put("exchanges", info.exchanges);
+    out.put("queues", info.queues);
+    out.put("consumers", info.consumers);
+  });
+  out.object("queue_totals", [&] {
+    QueueNumbers totals = info.totals;
+    totals.set(Figure::planned, totals[Figure::planned] - info.in_delayed_exchanges);
+    put_totals(out, &FigureRow::in_overview, totals, view, range.lengths);
+    out.put("messages_waiting", messages_waiting(info.totals));
+    put_details(out, "messages_waiting", view, kWaitingValue, range.lengths);
+  });
+  out.object("message_stats", [&] {
+    put_message_stats(out, info.totals, view, range.msg_rates);
+    if (whole) put_overview_counters(out, OverviewPart::messages, info, view, range.msg_rates);
+  });
+  if (!whole) return;
+  put_overview_counters(out, OverviewPart::traffic, info, view, range.data_rates);
+  out.object("churn_rates",
+             [&] { put_overview_counters(out, OverviewPart::churn, info, view, range.msg_rates); });
 }
 
 /// Tokens with one name may see different vhosts.
@@ -106,8 +114,8 @@ std::string view_of(const Caller& caller) {
 Response get_overview(Context& context, const Request& request) {
   const std::string& vhost = request.scope_vhost;
   if (wants_only_alarms(request)) {
-    return object_response(request, [&](const Fields&) {
-      return alarms_json(context.broker.node->status(), request.caller);
+    return object_response(request, [&](JsonWriter& out) {
+      put_alarms(out, context.broker.node->status(), request.caller);
     });
   }
   // A user without the tag monitoring sees only the user's own vhosts and connections.
@@ -123,8 +131,9 @@ Response get_overview(Context& context, const Request& request) {
   const auto all = overview_values(info);
   const auto values = std::span(all).first(whole ? all.size() : kQueueValues);
   const auto view = context.monitor.history.look(thing, values, stats_now());
-  return object_response(request, [&](const Fields&) {
-    return overview_json(context, info, view, request.caller, whole, *range);
+  return object_response(request, [&](JsonWriter& out) {
+    put_overview(out, context, info, view, whole, *range);
+    put_alarms(out, info, request.caller);
   });
 }
 
@@ -148,9 +157,11 @@ Response get_cluster_name(Context& context, const Request&) {
 }
 
 Response who_am_i(Context&, const Request& request) {
-  Json out{{"name", request.caller.user}, {"tags", request.caller.tags}};
-  if (request.caller.token) out["auth"] = "oauth";
-  return Response::json(out);
+  return object_response(request, [&](JsonWriter& out) {
+    out.put("name", request.caller.user);
+    out.put("tags", request.caller.tags);
+    if (request.caller.token) out.put("auth", "oauth");
+  });
 }
 
 }  // namespace

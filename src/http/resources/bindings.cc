@@ -10,11 +10,10 @@
 namespace tarry::http {
 namespace {
 
-Json binding_json(const BindingInfo& binding, const Fields& fields) {
-  ObjectWriter out(fields, to_json(binding));
+void put_binding_fields(JsonWriter& out, const BindingInfo& binding) {
+  put_fields(out, binding);
   out.put("vhost", binding.vhost);
   out.put("properties_key", binding.properties_key);
-  return out.take();
 }
 
 Listing list_bindings(Context& context, const Request& request, BindingEnds ends) {
@@ -22,7 +21,7 @@ Listing list_bindings(Context& context, const Request& request, BindingEnds ends
   std::vector<BindingInfo> bindings =
       context.broker.exchanges->bindings(visible.scope(request.scope_vhost), ends);
   std::erase_if(bindings, [&](const BindingInfo& b) { return !visible(b.vhost); });
-  return listing_of(std::move(bindings), &BindingInfo::source, binding_json);
+  return listing_of(std::move(bindings), &BindingInfo::source, put_binding_fields);
 }
 
 /// Vhost, source and destination of .../bindings/{vhost}/e/{source}/{q|e}/{destination}.
@@ -229,8 +228,7 @@ Response get_binding(Context& context, const Request& request, bool to_queue) {
   if (auto refusal = pair_refusal(context, request, pair)) return std::move(*refusal);
   const auto binding = find_binding(context, request, pair);
   if (!binding) return Response::not_found();
-  return object_response(request,
-                         [&](const Fields& fields) { return binding_json(*binding, fields); });
+  return object_response(request, [&](JsonWriter& out) { put_binding_fields(out, *binding); });
 }
 
 /// Lists the bindings to a queue, to an exchange or from an exchange, as the path says.

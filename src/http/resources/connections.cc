@@ -14,14 +14,8 @@ namespace {
 using Connection = std::shared_ptr<const ConnectionFigures>;
 using Connections = std::vector<Connection>;
 
-/// What clients call themselves: client property connection_name.
-Json provided_name(const ConnectionInfo& info) {
-  const FieldValue* name = info.client_properties.find("connection_name");
-  return name && name->text() ? Json(*name->text()) : Json();
-}
-
 /// As RabbitMQ names them; without TLS they are null.
-void put_tls(ObjectWriter& out, const TlsFacts* tls) {
+void put_tls(JsonWriter& out, const TlsFacts* tls) {
   out.put("ssl", tls != nullptr);
   out.put_name_or_null("ssl_protocol", tls ? tls->version : "");
   out.put_name_or_null("ssl_cipher", tls ? tls->cipher : "");
@@ -31,10 +25,9 @@ void put_tls(ObjectWriter& out, const TlsFacts* tls) {
   out.put_name_or_null("peer_cert_validity", tls ? tls->peer_validity : "");
 }
 
-Json connection_json(Context& context, const ConnectionFigures& connection, const Fields& fields,
-                     HistoryRange range) {
+void put_connection(JsonWriter& out, Context& context, const ConnectionFigures& connection,
+                    HistoryRange range) {
   const ConnectionInfo& info = connection.info;
-  ObjectWriter out(fields);
   out.put("name", info.name);
   out.put("vhost", info.vhost);
   out.put("user", info.user);
@@ -53,33 +46,32 @@ Json connection_json(Context& context, const ConnectionFigures& connection, cons
   out.put("timeout", info.heartbeat_s);
   out.put("connected_at", info.connected_at_ms);
   out.put("channels", connection.channel_count.load(std::memory_order_relaxed));
-  out.lazy("client_properties", [&] { return to_json(info.client_properties); });
+  out.put("client_properties", info.client_properties);
   put_tls(out, info.tls.get());
-  out.put("user_provided_name", provided_name(info));
+  const FieldValue* name = info.client_properties.find("connection_name");
+  out.put("user_provided_name", name && name->text() ? Json(*name->text()) : Json());
   out.put("user_who_performed_action", info.user);
   out.put("recv_oct", connection.bytes_in.load(std::memory_order_relaxed));
   out.put("recv_cnt", connection.receives.load(std::memory_order_relaxed));
   out.put("send_oct", connection.bytes_out.load(std::memory_order_relaxed));
   out.put("send_cnt", connection.sends.load(std::memory_order_relaxed));
   out.put("send_pend", connection.unsent_bytes.load(std::memory_order_relaxed));
-  if (fields.wants("recv_oct_details") || fields.wants("send_oct_details")) {
+  if (out.wants("recv_oct_details") || out.wants("send_oct_details")) {
     const auto view = context.monitor.history.look(connection_thing(connection),
                                                    connection_values(connection), stats_now());
-    out.put("recv_oct_details", details_json(view, kRecvOct, range));
-    out.put("send_oct_details", details_json(view, kSendOct, range));
+    put_details(out, "recv_oct", view, kRecvOct, range);
+    put_details(out, "send_oct", view, kSendOct, range);
   }
-  return out.take();
 }
 
 std::string channel_name(const ConnectionInfo& connection, const ChannelFigures& channel) {
   return connection.name + " (" + std::to_string(channel.number) + ")";
 }
 
-Json channel_json(Context& context, const ConnectionFigures& connection,
-                  const ChannelFigures& channel, const Fields& fields, HistoryRange range) {
+void put_channel(JsonWriter& out, Context& context, const ConnectionFigures& connection,
+                 const ChannelFigures& channel, HistoryRange range) {
   const auto read = [](const auto& figure) { return figure.load(std::memory_order_relaxed); };
   const ConnectionInfo& info = connection.info;
-  ObjectWriter out(fields);
   out.put("name", channel_name(info, channel));
   out.put("number", channel.number);
   out.put("user", info.user);
@@ -98,21 +90,20 @@ Json channel_json(Context& context, const ConnectionFigures& connection,
   out.put("messages_uncommitted", read(channel.uncommitted));
   out.put("acks_uncommitted", read(channel.uncommitted_acks));
   out.put("user_who_performed_action", info.user);
-  out.lazy("connection_details", [&] {
-    return Json{{"name", info.name}, {"peer_host", info.peer_host}, {"peer_port", info.peer_port}};
+  out.object("connection_details", [&] {
+    out.put("name", info.name);
+    out.put("peer_host", info.peer_host);
+    out.put("peer_port", info.peer_port);
   });
-  out.lazy("message_stats", [&] {
+  out.object("message_stats", [&] {
     const auto values = channel_values(channel);
     const auto view = context.monitor.history.look(channel_thing(connection, channel.number),
                                                    values, stats_now());
-    Json stats = Json::object();
     for (size_t i = 0; i < values.size(); ++i) {
-      stats[kChannelStats[i].name] = values[i];
-      stats[details_name(kChannelStats[i].name)] = details_json(view, i, range);
+      out.put(kChannelStats[i].name, values[i]);
+      put_details(out, kChannelStats[i].name, view, i, range);
     }
-    return stats;
   });
-  return out.take();
 }
 
 bool may_see(const Caller& caller, const ConnectionInfo& info) {
@@ -142,8 +133,8 @@ Result<Listing, Response> list_connections(Context& context, const Request& requ
   return listing_of(
       visible_connections(context, request.caller, std::move(scope)),
       [](const Connection& connection) -> std::string_view { return connection->info.name; },
-      [&context, rates = range->data_rates](const Connection& connection, const Fields& fields) {
-        return connection_json(context, *connection, fields, rates);
+      [&context, rates = range->data_rates](JsonWriter& out, const Connection& connection) {
+        put_connection(out, context, *connection, rates);
       });
 }
 
@@ -164,8 +155,8 @@ Result<Listing, Response> list_channels(Context& context, const Request& request
     }
   }
   return listing_of(std::move(rows), &Row::name,
-                    [&context, rates = range->msg_rates](const Row& row, const Fields& fields) {
-                      return channel_json(context, *row.connection, *row.channel, fields, rates);
+                    [&context, rates = range->msg_rates](JsonWriter& out, const Row& row) {
+                      put_channel(out, context, *row.connection, *row.channel, rates);
                     });
 }
 
@@ -198,13 +189,13 @@ void get_channel(Context& context, std::shared_ptr<Request> request, Responder r
   const auto [connection, channel] = find_channel(context, request->capture(0));
   if (!channel) return responder.send(Response::not_found());
   if (!may_see(request->caller, connection->info)) return responder.send(not_their_connection());
-  const Json object = channel_json(context, *connection, *channel, Fields(), range->msg_rates);
-  const auto send = [&context, request, responder, object](std::vector<ConsumerView> views) {
+  const auto render = [&context, connection, channel, rates = range->msg_rates](JsonWriter& out) {
+    put_channel(out, context, *connection, *channel, rates);
+  };
+  const auto send = [&context, request, responder, render](std::vector<ConsumerView> views) {
     std::vector<std::pair<std::string, Listing>> lists;
     lists.emplace_back("consumer_details", consumer_listing(context, std::move(views)));
-    send_object(
-        *request, responder, [&](const Fields&) -> const Json& { return object; },
-        std::move(lists));
+    send_object(*request, responder, render, std::move(lists));
   };
   context.broker.connections->channel_consumers(
       connection->info.id, channel->number, [responder, send](std::vector<ConsumerView> found) {
@@ -320,8 +311,8 @@ Result<Listing, Response> channels_of_connection(Context& context, const Request
 Response get_connection(Context& context, const Request& request) {
   const auto connection = find_connection(context, request);
   if (!connection) return connection.error();
-  return stats_response(request, [&](const Fields& fields, const StatsRange& range) {
-    return connection_json(context, **connection, fields, range.data_rates);
+  return stats_response(request, [&](JsonWriter& out, const StatsRange& range) {
+    put_connection(out, context, **connection, range.data_rates);
   });
 }
 

@@ -13,6 +13,7 @@ namespace tarry::http {
 namespace {
 
 FieldTable arguments_of(const ConsumerInfo& consumer) {
+  if (consumer.arguments.empty()) return {};
   auto table = FieldTable::decode(as_bytes(consumer.arguments));
   return table ? std::move(*table) : FieldTable();
 }
@@ -49,26 +50,26 @@ class Timeouts {
   std::map<std::pair<std::string, std::string>, uint64_t> of_queues_;
 };
 
-Json consuming_channel_json(Context& context, const ConsumerInfo& consumer) {
-  Json channel{
-      {"number", consumer.channel}, {"name", consumer.description}, {"node", context.node}};
-  if (const auto connection = context.broker.connections->find(consumer.connection)) {
-    const ConnectionInfo& info = connection->info;
-    channel["connection_name"] = info.name;
-    channel["name"] = info.name + " (" + std::to_string(consumer.channel) + ")";
-    channel["user"] = info.user;
-    if (info.by_token()) channel["auth"] = "oauth";
-    channel["peer_host"] = info.peer_host;
-    channel["peer_port"] = info.peer_port;
-  }
-  return channel;
+void put_consuming_channel(JsonWriter& out, Context& context, const ConsumerInfo& consumer) {
+  out.put("number", consumer.channel);
+  out.put("node", context.node);
+  const auto connection = context.broker.connections->find(consumer.connection);
+  if (!connection) return out.put("name", consumer.description);
+  const ConnectionInfo& info = connection->info;
+  out.put("connection_name", info.name);
+  out.put("name", info.name + " (" + std::to_string(consumer.channel) + ")");
+  out.put("user", info.user);
+  if (info.by_token()) out.put("auth", "oauth");
+  out.put("peer_host", info.peer_host);
+  out.put("peer_port", info.peer_port);
 }
 
-Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeouts,
-                   const Fields& fields) {
+void put_consumer(JsonWriter& out, Context& context, const ConsumerView& view, Timeouts& timeouts) {
   const ConsumerInfo& consumer = view.consumer;
-  ObjectWriter out(fields);
-  out.lazy("queue", [&] { return Json{{"name", view.queue}, {"vhost", view.vhost}}; });
+  out.object("queue", [&] {
+    out.put("name", view.queue);
+    out.put("vhost", view.vhost);
+  });
   out.put("consumer_tag", consumer.tag);
   out.put("exclusive", consumer.exclusive);
   out.put("ack_required", !consumer.no_ack);
@@ -79,10 +80,10 @@ Json consumer_json(Context& context, const ConsumerView& view, Timeouts& timeout
   out.put("active", consumer.active);
   const char* running = consumer.active ? "up" : "waiting";
   out.put("activity_status", consumer.single_active ? "single_active" : running);
-  out.lazy("arguments", [&] { return to_json(arguments_of(consumer)); });
-  out.lazy("consumer_timeout", [&] { return timeouts.of(view, arguments_of(consumer)); });
-  out.lazy("channel_details", [&] { return consuming_channel_json(context, consumer); });
-  return out.take();
+  const FieldTable arguments = arguments_of(consumer);
+  out.put("arguments", arguments);
+  out.lazy("consumer_timeout", [&] { return timeouts.of(view, arguments); });
+  out.object("channel_details", [&] { put_consuming_channel(out, context, consumer); });
 }
 
 /// As with connections and channels, users without the tag monitoring see only their own.
@@ -113,9 +114,9 @@ Listing consumer_listing(Context& context, std::vector<ConsumerView> views) {
   return listing_of(
       std::move(views),
       [](const ConsumerView& view) -> std::string_view { return view.consumer.tag; },
-      [&context, timeouts = std::make_shared<Timeouts>(context)](const ConsumerView& view,
-                                                                 const Fields& fields) {
-        return consumer_json(context, view, *timeouts, fields);
+      [&context, timeouts = std::make_shared<Timeouts>(context)](JsonWriter& out,
+                                                                 const ConsumerView& view) {
+        put_consumer(out, context, view, *timeouts);
       });
 }
 
@@ -123,9 +124,9 @@ Listing consumer_listing(Context& context, std::string vhost, std::string queue,
                          std::vector<ConsumerInfo> consumers) {
   return listing_of(std::move(consumers), &ConsumerInfo::tag,
                     [&context, vhost = std::move(vhost), queue = std::move(queue),
-                     timeouts = std::make_shared<Timeouts>(context)](const ConsumerInfo& consumer,
-                                                                     const Fields& fields) {
-                      return consumer_json(context, {vhost, queue, consumer}, *timeouts, fields);
+                     timeouts = std::make_shared<Timeouts>(context)](JsonWriter& out,
+                                                                     const ConsumerInfo& consumer) {
+                      put_consumer(out, context, {vhost, queue, consumer}, *timeouts);
                     });
 }
 

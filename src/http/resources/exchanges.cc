@@ -8,28 +8,26 @@
 namespace tarry::http {
 namespace {
 
-Json exchange_stats_json(Context& context, const ExchangeInfo& exchange, HistoryRange range) {
+void put_exchange_stats(JsonWriter& out, Context& context, const ExchangeInfo& exchange,
+                        HistoryRange range) {
   const auto view = context.monitor.history.look(exchange_thing(exchange.vhost, exchange.name),
                                                  exchange_values(exchange), stats_now());
-  return Json{{"publish_in", exchange.published_in},
-              {"publish_in_details", details_json(view, kPublishIn, range)},
-              {"publish_out", exchange.published_out},
-              {"publish_out_details", details_json(view, kPublishOut, range)}};
+  out.put("publish_in", exchange.published_in);
+  put_details(out, "publish_in", view, kPublishIn, range);
+  out.put("publish_out", exchange.published_out);
+  put_details(out, "publish_out", view, kPublishOut, range);
 }
 
-Json exchange_json(Context& context, const ExchangeInfo& exchange, const Fields& fields,
-                   const StatsRange& range) {
-  ObjectWriter out(fields, to_json(exchange));
+void put_exchange_fields(JsonWriter& out, Context& context, const ExchangeInfo& exchange,
+                         const StatsRange& range) {
+  put_fields(out, exchange);
   out.put("vhost", exchange.vhost);
   out.put_name_or_null("policy", exchange.policy);
-  out.put("operator_policy", Json());
-  out.lazy("effective_policy_definition",
-           [&] { return to_json(exchange.effective_policy_definition); });
+  out.put("operator_policy", nullptr);
+  out.put("effective_policy_definition", exchange.effective_policy_definition);
   if (exchange.messages_delayed) out.put("messages_delayed", *exchange.messages_delayed);
   out.put("user_who_performed_action", "");
-  out.lazy("message_stats",
-           [&] { return exchange_stats_json(context, exchange, range.msg_rates); });
-  return out.take();
+  out.object("message_stats", [&] { put_exchange_stats(out, context, exchange, range.msg_rates); });
 }
 
 Result<Listing, Response> list_exchanges(Context& context, const Request& request) {
@@ -40,8 +38,8 @@ Result<Listing, Response> list_exchanges(Context& context, const Request& reques
       context.broker.exchanges->list(visible.scope(request.scope_vhost));
   std::erase_if(exchanges, [&](const ExchangeInfo& exchange) { return !visible(exchange.vhost); });
   return listing_of(std::move(exchanges), &ExchangeInfo::name,
-                    [&context, wanted = *range](const ExchangeInfo& one, const Fields& fields) {
-                      return exchange_json(context, one, fields, wanted);
+                    [&context, wanted = *range](JsonWriter& out, const ExchangeInfo& one) {
+                      put_exchange_fields(out, context, one, wanted);
                     });
 }
 
@@ -49,8 +47,8 @@ Response get_exchange(Context& context, const Request& request) {
   const auto exchange =
       context.broker.exchanges->find(request.capture(0), exchange_of_path(request.capture(1)));
   if (!exchange) return Response::not_found();
-  return stats_response(request, [&](const Fields& fields, const StatsRange& range) {
-    return exchange_json(context, *exchange, fields, range);
+  return stats_response(request, [&](JsonWriter& out, const StatsRange& range) {
+    put_exchange_fields(out, context, *exchange, range);
   });
 }
 

@@ -14,7 +14,7 @@ Listing limits_listing(const Request& request, const char* key, std::vector<Limi
   if (request.captures.size() > 1 && !all.empty())
     std::erase_if(all[0].limits, [&](const auto& one) { return one.first != request.capture(1); });
   std::erase_if(all, [](const Limited& one) { return one.limits.empty(); });
-  return listing_of(std::move(all), &Limited::name, [key](const Limited& one, const Fields&) {
+  return listing_of(std::move(all), &Limited::name, [key](const Limited& one) {
     return Json{{key, one.name}, {"value", one.limits}};
   });
 }

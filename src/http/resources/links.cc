@@ -14,10 +14,9 @@
 namespace tarry::http {
 namespace {
 
-/// Returns the fields that both kinds of link have.
-ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const Fields& fields) {
+/// Puts the fields that both kinds of link have.
+void put_link_fields(JsonWriter& out, const LinkStatus& link, const std::string& node) {
   const auto instant = [](uint64_t ms) { return ms == 0 ? Json() : Json(ms); };
-  ObjectWriter out(fields);
   out.put("node", node);
   out.put("vhost", link.vhost);
   out.lazy("timestamp", [&] {
@@ -42,12 +41,11 @@ ObjectWriter link_fields(const LinkStatus& link, const std::string& node, const 
   out.put("last_message_at", instant(link.last_message_ms));
   out.put("next_attempt_at", instant(link.next_attempt_ms));
   out.put("connected_since", instant(link.connected_since_ms));
-  return out;
 }
 
-void put_shovel_end(ObjectWriter& out, const std::string& prefix, const LinkStatus::End& end) {
+void put_shovel_end(JsonWriter& out, const std::string& prefix, const LinkStatus::End& end) {
   const auto put = [&](const char* name, const std::optional<std::string>& value) {
-    if (value) out.put((prefix + name).c_str(), *value);
+    if (value) out.put(prefix + name, *value);
   };
   put("uri", end.uri);
   // rabbitmqadmin refuses the whole list for one protocol that RabbitMQ does not have.
@@ -57,12 +55,12 @@ void put_shovel_end(ObjectWriter& out, const std::string& prefix, const LinkStat
   put("exchange_key", end.place.key);
 }
 
-Json shovel_json(const LinkStatus& link, const std::string& node, const Fields& fields) {
+void put_shovel_status(JsonWriter& out, const LinkStatus& link, const std::string& node) {
   static constexpr std::array kStates{"starting", "running", "terminated"};
   const auto limit = [](std::optional<uint64_t> left) {
     return left ? Json(*left) : Json("unlimited");
   };
-  ObjectWriter out = link_fields(link, node, fields);
+  put_link_fields(out, link, node);
   out.put("name", link.name);
   out.put("type", "dynamic");
   out.put("state", kStates.at(static_cast<size_t>(link.state)));
@@ -74,12 +72,11 @@ Json shovel_json(const LinkStatus& link, const std::string& node, const Fields& 
   // LavinMQ's names
   out.put_name_or_null("error", is_down(link) ? link.reason : "");
   out.put("message_count", link.forwarded);
-  return out.take();
 }
 
-Json federation_link_json(const LinkStatus& link, const std::string& node, const Fields& fields) {
+void put_federation_link(JsonWriter& out, const LinkStatus& link, const std::string& node) {
   static constexpr std::array kStates{"starting", "running", "error"};
-  ObjectWriter out = link_fields(link, node, fields);
+  put_link_fields(out, link, node);
   out.put("id", link.id);
   out.put("type", "queue");
   out.put("upstream", link.name);
@@ -92,7 +89,6 @@ Json federation_link_json(const LinkStatus& link, const std::string& node, const
                                   "' in vhost '" + link.vhost + "'");
   out.put("status", kStates.at(static_cast<size_t>(link.state)));
   if (link.state == LinkStatus::State::terminated) out.put("error", link.reason);
-  return out.take();
 }
 
 /// Returns the links that the caller sees in the vhost of the request, or in all vhosts.
@@ -111,8 +107,8 @@ std::vector<LinkStatus> visible_links(Context& context, const Request& request,
 
 Listing list_shovels(Context& context, const Request& request) {
   return listing_of(visible_links(context, request, LinkStatus::Kind::shovel), &LinkStatus::name,
-                    [&context](const LinkStatus& link, const Fields& fields) {
-                      return shovel_json(link, context.node, fields);
+                    [&context](JsonWriter& out, const LinkStatus& link) {
+                      put_shovel_status(out, link, context.node);
                     });
 }
 
@@ -125,8 +121,8 @@ Listing list_federation_links(Context& context, const Request& request, bool onl
   return listing_of(
       std::move(links),
       [](const LinkStatus& link) -> std::string_view { return *link.target.place.queue; },
-      [&context](const LinkStatus& link, const Fields& fields) {
-        return federation_link_json(link, context.node, fields);
+      [&context](JsonWriter& out, const LinkStatus& link) {
+        put_federation_link(out, link, context.node);
       });
 }
 
@@ -139,8 +135,8 @@ Response get_shovel_status(Context& context, const Request& request) {
   const auto links = visible_links(context, request, LinkStatus::Kind::shovel);
   const auto link = std::ranges::find(links, request.capture(1), &LinkStatus::name);
   if (link == links.end()) return no_such_link("shovel", request);
-  return object_response(
-      request, [&](const Fields& fields) { return shovel_json(*link, context.node, fields); });
+  return object_response(request,
+                         [&](JsonWriter& out) { put_shovel_status(out, *link, context.node); });
 }
 
 Response get_shovel_definition(Context& context, const Request& request) {

@@ -47,10 +47,9 @@ Result<Listing, Response> list_parameters(Context& context, const Request& reque
     return p.component.empty() || (!wanted.empty() && p.component != wanted[0]) ||
            (wanted.size() > 1 && p.vhost != wanted[1]) || !visible(p.vhost);
   });
-  return listing_of(std::move(parameters), &ParameterInfo::name,
-                    [caller = request.caller](const ParameterInfo& p, const Fields&) {
-                      return parameter_json(p, caller);
-                    });
+  return listing_of(
+      std::move(parameters), &ParameterInfo::name,
+      [caller = request.caller](const ParameterInfo& p) { return parameter_json(p, caller); });
 }
 
 /// Returns the parameter that the path names, without a value. A global one has only a name.

@@ -11,7 +11,7 @@ namespace {
 Listing permission_listing(Context& context, const Scope& scope, bool topic) {
   const auto listing = []<class Info>(std::vector<Info> all) {
     return listing_of(std::move(all), &Info::user,
-                      [](const Info& one, const Fields&) { return to_json(one); });
+                      [](JsonWriter& out, const Info& one) { put_fields(out, one); });
   };
   PermissionOperations& permissions = *context.broker.permissions;
   return topic ? listing(permissions.list_topic(scope)) : listing(permissions.list(scope));
@@ -40,7 +40,8 @@ Result<Listing, Response> get_topic_permissions(Context& context, const Request&
 Response get_permission(Context& context, const Request& request) {
   if (request.capture(0).empty()) return Response::not_found();
   const auto found = context.broker.permissions->list({request.capture(0), request.capture(1)});
-  return found.empty() ? Response::not_found() : Response::json(to_json(found.front()));
+  if (found.empty()) return Response::not_found();
+  return object_response(request, [&](JsonWriter& out) { put_fields(out, found.front()); });
 }
 
 /// Nothing tells whether one pattern allows all that another does, unless it allows everything.

@@ -16,7 +16,8 @@ namespace {
 
 Json policy_json(const PolicyInfo& policy) {
   Json out = to_json(policy);
-  out.update({{"vhost", policy.vhost}, {"name", policy.name}});
+  out["vhost"] = policy.vhost;
+  out["name"] = policy.name;
   if (const auto keys = policy_keys_without_effect(policy); !keys.empty())
     out["keys_without_effect"] = keys;
   return out;
@@ -27,8 +28,7 @@ Listing list_policies(Context& context, const Request& request, bool is_operator
   std::vector<PolicyInfo> policies =
       context.broker.policies->list(visible.scope(request.scope_vhost), is_operator);
   std::erase_if(policies, [&](const PolicyInfo& policy) { return !visible(policy.vhost); });
-  return listing_of(std::move(policies), &PolicyInfo::name,
-                    [](const PolicyInfo& policy, const Fields&) { return policy_json(policy); });
+  return listing_of(std::move(policies), &PolicyInfo::name, policy_json);
 }
 
 /// Messages go to these exchanges in the name of who set the policy: he needs the right that a

@@ -17,8 +17,8 @@
 namespace tarry::http {
 namespace {
 
-/// Gives a queue a number or a text that sorts like one field of queue_json(). If neither function
-/// is set, the field is the same for all queues.
+/// Gives a queue a number or a text that sorts like one field of put_queue_fields(). If neither
+/// function is set, the field is the same for all queues.
 struct SortKey {
   std::function<double(const QueueSummary&)> number{};
   std::string_view (*text)(const QueueSummary&) = nullptr;

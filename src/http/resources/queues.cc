@@ -56,10 +56,10 @@ void send_queues(Context& context, std::shared_ptr<Request> request, Responder r
     });
   }
   const bool plain = request->query_flag("disable_stats");
-  const auto render = [&context, all, plain, request, range = *range](const QueueInfo* queue,
-                                                                      const Fields& fields) {
-    return queue_json(context, *queue,
-                      plain && fields.all() ? fields_without_stats(*request) : fields, range, true);
+  const auto render = [&context, all, plain, request, range = *range](JsonWriter& out,
+                                                                      const QueueInfo* queue) {
+    if (plain && out.wants_all()) out.want_only(fields_without_stats(*request));
+    put_queue_fields(out, context, *queue, range, true);
   };
   Listing listing = listing_of(std::move(order), &QueueInfo::name, render);
   listing.omitted = all->omitted;
@@ -91,6 +91,8 @@ void send_looked_at(Context& context, const Request& request, const Responder& r
                     const QueueInfo& info, QueueLook look, const StatsRange& range,
                     size_t consumers_max) {
   Json own{{"argument_hints", info.argument_hints},
+           {"exclusive_consumer_tag", nullptr},
+           {"single_active_consumer_tag", nullptr},
            {"head_message_timestamp", or_null(look.head_timestamp_s)}};
   put_chosen_consumer(own, info, look.consumers);
   look.consumers.resize(std::min(look.consumers.size(), consumers_max));
@@ -100,10 +102,9 @@ void send_looked_at(Context& context, const Request& request, const Responder& r
                      consumer_listing(context, info.vhost, info.name, std::move(look.consumers)));
   if (info.type == QueueType::stream)
     lists.emplace_back("reader_details", reader_listing(std::move(look.readers)));
-  const auto render = [&](const Fields& fields) {
-    Json object = queue_json(context, info, fields, range, false);
-    object.update(own);
-    return object;
+  const auto render = [&](JsonWriter& out) {
+    put_queue_fields(out, context, info, range, false);
+    put_fields(out, own);
   };
   send_object(request, responder, render, std::move(lists));
 }

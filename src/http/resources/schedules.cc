@@ -11,11 +11,9 @@
 namespace tarry::http {
 namespace {
 
-Json schedule_json(const ScheduleInfo& info, const Fields& fields, bool with_content) {
+void put_schedule(JsonWriter& out, const ScheduleInfo& info, bool with_content) {
   const ScheduleState& state = info.state;
-  const Json given = to_json(*info.spec, with_content);
-  ObjectWriter out(fields);
-  for (const auto& item : given.items()) out.put(item.key().c_str(), item.value());
+  put_fields(out, to_json(*info.spec, with_content));
   out.put("vhost", info.spec->vhost);
   out.put("name", info.spec->name);
   out.put("payload_bytes", info.spec->payload.size());
@@ -27,7 +25,6 @@ Json schedule_json(const ScheduleInfo& info, const Fields& fields, bool with_con
   out.put("last_at", state.last_result ? Json(state.done_ms) : Json());
   out.put_name_or_null("last_result", state.last_result.value_or(""));
   out.put_name_or_null("problem", info.problem);
-  return out.take();
 }
 
 Listing list_schedules(Context& context, const Request& request) {
@@ -35,9 +32,7 @@ Listing list_schedules(Context& context, const Request& request) {
   return listing_of(
       context.broker.schedules->list(scope, SIZE_MAX),
       [](const ScheduleInfo& one) -> std::string_view { return one.spec->name; },
-      [](const ScheduleInfo& one, const Fields& fields) {
-        return schedule_json(one, fields, false);
-      });
+      [](JsonWriter& out, const ScheduleInfo& one) { put_schedule(out, one, false); });
 }
 
 Response no_schedule(const Request& request) {
@@ -54,8 +49,7 @@ Response get_schedule(Context& context, const Request& request) {
   const auto found = context.broker.schedules->find(request.capture(0), request.capture(1));
   if (!found) return no_schedule(request);
   const bool may_read = may_use_message(request, *found);
-  return object_response(
-      request, [&](const Fields& fields) { return schedule_json(*found, fields, may_read); });
+  return object_response(request, [&](JsonWriter& out) { put_schedule(out, *found, may_read); });
 }
 
 void set_schedule(Context& context, std::shared_ptr<Request> request, Responder responder) {

@@ -214,15 +214,14 @@ void bulk_delete(Context& context, std::shared_ptr<Request> request, Responder r
 
 /// The fields `has_password` and `vhosts` are there only if `columns` or `sort` names them.
 Listing user_listing(Context& context, std::vector<UserInfo> users) {
-  const auto render = [&context](const UserInfo& user, const Fields& fields) {
-    Json out = to_json(user);
-    if (fields.all()) return out;
-    if (fields.wants("has_password")) out["has_password"] = !user.password_hash.empty();
-    if (!fields.wants("vhosts")) return out;
-    Json& vhosts = out["vhosts"] = Json::array();
-    for (const PermissionInfo& permission : context.broker.permissions->list({"", user.name}))
-      vhosts.push_back(permission.vhost);
-    return out;
+  const auto render = [&context](JsonWriter& out, const UserInfo& user) {
+    put_fields(out, user);
+    if (out.wants_all()) return;
+    out.put("has_password", !user.password_hash.empty());
+    out.array("vhosts", [&] {
+      for (const PermissionInfo& permission : context.broker.permissions->list({"", user.name}))
+        out.value(permission.vhost);
+    });
   };
   return listing_of(std::move(users), &UserInfo::name, render);
 }
@@ -242,7 +241,8 @@ Result<Listing, Response> users_without_permissions(Context& context, const Requ
 
 Response get_user(Context& context, const Request& request) {
   const auto user = context.broker.users->find(request.capture(0));
-  return user ? Response::json(to_json(*user)) : Response::not_found();
+  if (!user) return Response::not_found();
+  return object_response(request, [&](JsonWriter& out) { put_fields(out, *user); });
 }
 
 void delete_user(Context& context, std::shared_ptr<Request> request, Responder responder) {

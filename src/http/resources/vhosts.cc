@@ -28,23 +28,20 @@ Json vhost_states_json(const Context& context) {
   return states;
 }
 
-Json vhost_json(Context& context, const VhostInfo& vhost, const Fields& fields,
-                const StatsRange& range) {
+void put_vhost_fields(JsonWriter& out, Context& context, const VhostInfo& vhost,
+                      const StatsRange& range) {
   Json given = to_json(vhost);
   if (vhost.default_queue_type.empty())
     given["default_queue_type"] = given["metadata"]["default_queue_type"] = "classic";
-  ObjectWriter out(fields, std::move(given));
+  given["protected_from_deletion"] = vhost.protected_from_deletion;
+  put_fields(out, given);
   out.put("tracing", vhost.tracing);
-  out.put("protected_from_deletion", vhost.protected_from_deletion);
   out.lazy("cluster_state", [&] { return vhost_states_json(context); });
   out.put("queues", vhost.queues);
   const auto values = queue_values(vhost.totals);
   const auto view = context.monitor.history.look(vhost_thing(vhost.name), values, stats_now());
-  const Json totals = totals_json(&FigureRow::details, vhost.totals, view, range.lengths);
-  for (const auto& [name, value] : totals.items()) out.put(name.c_str(), value);
-  out.lazy("message_stats",
-           [&] { return message_stats_json(vhost.totals, view, range.msg_rates); });
-  return out.take();
+  put_totals(out, &FigureRow::details, vhost.totals, view, range.lengths);
+  out.object("message_stats", [&] { put_message_stats(out, vhost.totals, view, range.msg_rates); });
 }
 
 void put_vhost(Context& context, std::shared_ptr<Request> request, Responder responder) {
@@ -89,18 +86,17 @@ Result<Listing, Response> list_vhosts(Context& context, const Request& request) 
   };
   if (!query->columns.empty() && std::ranges::all_of(query->columns, is_cheap) &&
       (query->sort.empty() || query->sort == "name")) {
-    const auto render = [&context, login = login_of(request.caller)](const VhostInfo& one,
-                                                                     const Fields& fields) {
-      ObjectWriter out(fields, {{"name", one.name}});
+    const auto render = [&context, login = login_of(request.caller)](JsonWriter& out,
+                                                                     const VhostInfo& one) {
+      out.put("name", one.name);
       out.lazy("has_permissions",
                [&] { return context.broker.permissions->may_access(login, one.name); });
-      return out.take();
     };
     return listing_of(context.broker.vhosts->list_without_totals(scope), &VhostInfo::name, render);
   }
   return listing_of(context.broker.vhosts->list(scope), &VhostInfo::name,
-                    [&context, wanted = *range](const VhostInfo& one, const Fields& fields) {
-                      return vhost_json(context, one, fields, wanted);
+                    [&context, wanted = *range](JsonWriter& out, const VhostInfo& one) {
+                      put_vhost_fields(out, context, one, wanted);
                     });
 }
 
@@ -110,9 +106,8 @@ Response get_vhost(Context& context, const Request& request) {
   if (request.capture(0).empty()) return Response::not_found();
   const std::vector<VhostInfo> found = context.broker.vhosts->list({request.capture(0)});
   if (found.empty()) return Response::not_found();
-  return object_response(request, [&](const Fields& fields) {
-    return vhost_json(context, found.front(), fields, *range);
-  });
+  return object_response(
+      request, [&](JsonWriter& out) { put_vhost_fields(out, context, found.front(), *range); });
 }
 
 void report_lost_messages(Context& context, const VhostInfo& vhost, Report& report) {

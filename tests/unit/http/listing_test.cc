@@ -2,7 +2,9 @@
 
 #include <gtest/gtest.h>
 
+#include <cmath>
 #include <optional>
+#include <random>
 
 #include "held_sink.h"
 
@@ -13,6 +15,23 @@ Request with_query(QueryPairs query) {
   Request request;
   request.query = std::move(query);
   return request;
+}
+
+Listing listing_of_objects(const std::vector<Json>& objects) {
+  const auto name = [](const Json& one) -> std::string_view {
+    return one["name"].get_ref<const std::string&>();
+  };
+  return listing_of(objects, name, [](const Json& one) { return one; });
+}
+
+Response list_response(const Request& request, const std::vector<Json>& objects) {
+  std::vector<std::function<void()>> later;
+  std::optional<Response> response;
+  send_list(std::make_shared<const Request>(request),
+            Responder(std::make_shared<http_test::HeldSink>(later, response)),
+            listing_of_objects(objects));
+  while (!response) std::exchange(later, {}).at(0)();
+  return *response;
 }
 
 Json answer(const QueryPairs& query, const std::vector<Json>& objects) {
@@ -99,9 +118,9 @@ TEST(Listing, WhatIsLongLeavesTheThreadToOthersInBetween) {
   listing.name = [objects](size_t i) -> std::string_view {
     return (*objects)[i]["name"].get_ref<const std::string&>();
   };
-  listing.render = [objects, &made](size_t i, const Fields&) {
+  listing.render = [objects, &made](JsonWriter& out, size_t i) {
     ++made;
-    return (*objects)[i];
+    put_fields(out, (*objects)[i]);
   };
   send_list(std::make_shared<const Request>(),
             Responder(std::make_shared<http_test::HeldSink>(later, answer)), listing);
@@ -119,14 +138,70 @@ TEST(Listing, WhatIsLongLeavesTheThreadToOthersInBetween) {
   EXPECT_EQ(Json::parse(answer->body), Json(*objects));
 }
 
-TEST(Listing, OnlyWantedFieldsAreMade) {
-  const Fields fields({"a.b"});
-  ObjectWriter out(fields);
-  bool made = false;
-  out.lazy("c", [&] { return made = true; });
-  out.put("a", 1);
-  EXPECT_EQ(out.take(), (Json{{"a", 1}}));
-  EXPECT_FALSE(made);
+/// nlohmann's serializer is the reference.
+TEST(JsonWriter, WritesRandomValuesAsTheLibraryDoes) {
+  std::mt19937_64 random(1);
+  const auto text = [&] {
+    static const std::vector<std::string> kPieces{"a",        "plain text", "\"",
+                                                  "\\",       "\n",         "\x01",
+                                                  "\x7f",     "é",          "€",
+                                                  "😀",       "\xe2\x82",   "\xf0\x9f\x98",
+                                                  "\xff",     "\x80",       "\xed\xa0\x80",
+                                                  "\xc0\xaf", "\xf4\x90",   std::string(1, '\0')};
+    std::string out;
+    for (size_t n = random() % 8; n > 0; --n)
+      out += kPieces[random() % (random() % 2 ? 2 : kPieces.size())];
+    return out;
+  };
+  const std::function<Json(int)> value = [&](int depth) -> Json {
+    const uint64_t kind = random() % (depth < 4 ? 8 : 6);
+    if (kind == 0) return nullptr;
+    if (kind == 1) return random() % 2 == 0;
+    if (kind == 2) return random() >> random() % 64;
+    if (kind == 3) return static_cast<int64_t>(random()) >> random() % 64;
+    if (kind == 4) return static_cast<double>(random() % 2000) / 8 - 100;
+    if (kind == 5) return text();
+    Json out = kind == 6 ? Json::array() : Json::object();
+    for (size_t n = random() % 4; n > 0; --n)
+      (kind == 6 ? out.emplace_back() : out[text()]) = value(depth + 1);
+    return out;
+  };
+  for (int n = 0; n < 20'000; ++n) {
+    const Json given = value(0);
+    ASSERT_EQ(json_text(given), given.dump(-1, ' ', false, Json::error_handler_t::replace));
+    std::string indented = "before";
+    JsonWriter(indented, size_t{0}).value(given);
+    ASSERT_EQ(indented, "before" + given.dump(2, ' ', false, Json::error_handler_t::replace));
+  }
+}
+
+TEST(JsonWriter, FractionsKeepTheirValue) {
+  for (const double number : {0.1, -0.0, 1e15, 1e300, 5e-324, 1.0 / 3}) {
+    const Json again = Json::parse(json_text(number));
+    EXPECT_TRUE(again.is_number_float());
+    EXPECT_EQ(again, number);
+  }
+  EXPECT_EQ(json_text(std::nan("")), "null");
+}
+
+TEST(JsonWriter, MakesOnlyTheChosenFields) {
+  const auto written = [](const std::vector<std::string>& paths) {
+    const Fields fields(paths);
+    std::string text;
+    JsonWriter(text, &fields)
+        .value(Json::parse(R"({"a":1,"b":{"c":[{"x":1}],"d":{"e":2,"f":3}}})"));
+    return text;
+  };
+  EXPECT_EQ(written({"a.x", "b.c.x"}), R"({"b":{}})");
+  EXPECT_EQ(written({"b.d.e", "a"}), R"({"a":1,"b":{"d":{"e":2}}})");
+  EXPECT_EQ(written({"b.d.e", "b.d"}), R"({"b":{"d":{"e":2,"f":3}}})");
+  EXPECT_EQ(written({"b.d", "b.d.e", "b.c"}), R"({"b":{"c":[{"x":1}],"d":{"e":2,"f":3}}})");
+  EXPECT_EQ(written({std::string(100'000, '.')}), "{}");
+  const Response response = object_response(with_query({{"columns", "a"}}), [](JsonWriter& out) {
+    out.lazy("b", [] { return ADD_FAILURE(), 1; });
+    out.object("c", [] { ADD_FAILURE(); });
+  });
+  EXPECT_EQ(response.body, "{}");
 }
 
 }  // namespace

@@ -29,6 +29,8 @@ struct BindingEnds {
   // These two narrow the bindings to a destination. The hash is what follows the "~" in a
   // properties_key, or "" for no arguments. It needs a routing key.
   std::optional<std::string> routing_key{}, arguments_hash{};
+  /// Without a destination, this says whether the default exchange has a binding to each queue.
+  bool with_implicit = true;
 };
 struct PublishMessage {
   std::string vhost, exchange, routing_key;
