@@ -12,7 +12,6 @@ target_compile_definitions(spdlog::spdlog INTERFACE SPDLOG_COMPILED_LIB SPDLOG_F
 tarry_archives(RocksDB::rocksdb-shared rocksdb snappy lz4 zstd bz2 z)
 tarry_archives(OpenSSL::Crypto crypto)
 tarry_archives(OpenSSL::SSL ssl crypto)
-tarry_archives(prometheus::core prometheus-cpp-core)
 tarry_archives(re2::re2 re2)
 tarry_archives(pcre2::pcre2 pcre2-8)
 tarry_archives(isal::isal isal)

@@ -30,7 +30,7 @@ SETS = {
         # These have the copyright files of packages above.
         "gcc-12-base": GCC, "libre2-9": "BSD-3-Clause", "libbz2-1.0": "bzip2-1.0.6"},
     # Source packages, in the order in which sysroot.py builds them. Debian has no usable static library of these.
-    "sources": {"fmtlib": "MIT", "spdlog": "MIT", "prometheus-cpp": "MIT", "libisal": "BSD-3-Clause"},
+    "sources": {"fmtlib": "MIT", "spdlog": "MIT", "libisal": "BSD-3-Clause"},
     # What the container image has beside the programs.
     "image": {
         "base-files": "GPL-2.0-or-later", "bash": GPL3, "coreutils": GPL3, "findutils": GPL3,

@@ -12,7 +12,6 @@ WORK = ROOT / "build" / "static"
 OPTIONS = {
     "fmtlib": "FMT_TEST=OFF FMT_DOC=OFF",
     "spdlog": "SPDLOG_FMT_EXTERNAL=ON SPDLOG_BUILD_EXAMPLE=OFF",
-    "prometheus-cpp": "ENABLE_PULL=OFF ENABLE_PUSH=OFF ENABLE_TESTING=OFF",
 }
 
 
