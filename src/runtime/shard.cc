@@ -119,7 +119,9 @@ struct Shard::Wakeup {
   /// A socket stays ready until it is read, even if the shard's thread has already heard of it.
   bool is_at_rest() {
     const std::unique_lock lock(ownership.mutex, std::try_to_lock);
-    return lock && ownership.vacant && !has_work() && !signalled && !poller.has_events();
+    if (!lock || !ownership.vacant || has_work() || poller.has_events()) return false;
+    const std::lock_guard inbox_lock(mutex);
+    return inbox.empty();
   }
   void run_local_mail();
   /// Runs the handlers of the sockets that are ready.
