@@ -133,26 +133,30 @@ constexpr const char* kDocumentFrame = R"({
     "responses": {"Error": {"description": "An error and its reason", "content": {
       "application/json": {"schema": {"$ref": "#/components/schemas/Problem"}}}}}}})";
 
-Response openapi_document(Context& context, const Request&, const Router* router) {
+std::string openapi_document(Context& context, const Router& router) {
   Json document = Json::parse(kDocumentFrame);
   document["info"]["version"] = context.broker.node->status().version;
   document["info"]["description"] =
       "An API compatible with RabbitMQ's management API, with additional endpoints for retries and "
       "clusters. Names in a path are percent-encoded, so the vhost / is written %2F.";
-  for (const Route& route : router->routes()) {
+  for (const Route& route : router.routes()) {
     if (*route.chapter != 0)
       document["paths"][route.text][in_lower_case(method_name(route.method))] =
           operation_json(route);
   }
-  return Response::json(document);
+  return json_text(document);
 }
 
 }  // namespace
 
 void add_openapi_routes(Router& router, Context& context) {
   const Routes add{router, context, "Broker", Access::anyone};
-  add(kGet, "/api/openapi.json", bound(openapi_document, &std::as_const(router)),
-      "Returns this document");
+  // Anybody may ask for it, and it takes milliseconds to make. Only the server's thread gets here.
+  const auto get = [&router, text = std::make_shared<std::string>()](Context& api, const Request&) {
+    if (text->empty()) *text = openapi_document(api, router);
+    return Response::text(*text);
+  };
+  add(kGet, "/api/openapi.json", get, "Returns this document");
 }
 
 }  // namespace tarry::http

@@ -9,6 +9,7 @@
 #include <system_error>
 #include <utility>
 
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/log.h"
 
 namespace tarry::http {
@@ -118,7 +119,10 @@ bool ServerLoop::run_taken_tasks() {
     set_timer(kTakeOverNs);
     lock.unlock();
     own_agenda->workers = nullptr;
-    std::exchange(own_agenda->task, {})();
+    {
+      const SpareThread spare;  // The timer also covers the turn of a shard that the task asks.
+      std::exchange(own_agenda->task, {})();
+    }
     lock.lock();
     if (state_ != State::vacant) {
       lock.unlock();
