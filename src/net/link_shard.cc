@@ -10,6 +10,15 @@
 namespace tarry {
 namespace {
 
+/// Asio would call sprintf(), which is the dearest step of taking a new socket over.
+std::string host_text(const boost::asio::ip::address& address) {
+  if (!address.is_v4()) return address.to_string();
+  std::string text;
+  for (const unsigned byte : address.to_v4().to_bytes()) text.append(std::to_string(byte)) += '.';
+  text.pop_back();
+  return text;
+}
+
 /// Who is at the other end of a socket, as the kernel sees it.
 Connection::Peer peer_of(int socket) {
   Connection::Peer peer;
@@ -20,12 +29,12 @@ Connection::Peer peer_of(int socket) {
   };
   if (read_end(::getpeername)) {
     const auto address = unmapped(end.address());
-    peer.host = address.to_string();
+    peer.host = host_text(address);
     peer.port = end.port();
     peer.loopback = address.is_loopback();
   }
   if (read_end(::getsockname)) {
-    peer.local_host = unmapped(end.address()).to_string();
+    peer.local_host = host_text(unmapped(end.address()));
     peer.local_port = end.port();
   }
   return peer;

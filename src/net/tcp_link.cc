@@ -283,13 +283,12 @@ void TcpLink::begin_drain() {
   }
   links_->shard().timers().schedule(close_timer_, links_->shard().steady_now().plus_ms(kDrainMs));
   end_connection();
-  drain();
+  watch(socket_.watched() | EPOLLIN);
 }
 
 void TcpLink::drain() {
   ssize_t n = ::recv(socket_.get(), links_->buffer(), LinkShard::kReceiveBytes, MSG_DONTWAIT);
-  if (n == 0 || (n < 0 && !would_block(errno))) return finish();
-  watch(socket_.watched() | EPOLLIN);
+  if (n == 0 || (n < 0 && !would_block(errno))) finish();
 }
 
 void TcpLink::end_connection() {

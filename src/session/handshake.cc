@@ -209,17 +209,17 @@ void ConnectionImpl::on(const method::ConnectionOpen& m) {
   info.channel_max = channel_max_;
   info.heartbeat_s = heartbeat_.interval_s();
   info.frame_max = frame_max_;
-  info.client_properties = client_properties_;
   info.tls = peer_.tls;
   login_->address = peer_.host;
   if (const FieldValue* own = client_properties_.find("connection_name"); own && own->text())
     login_->client = *own->text();
-  figures_ = std::make_shared<ConnectionFigures>(info);
+  info.client_properties = std::exchange(client_properties_, {});
+  figures_ = std::make_shared<ConnectionFigures>(std::move(info));
   list_.add(figures_, *home_);
   admission = {};
   read_alarms();  // A publish may follow in the same read.
   send(0, method::ConnectionOpenOk{});
-  access_.connection_opened(info);
+  access_.connection_opened(figures_->info);
 }
 
 /// A password needs no renewal, but some clients send this blindly, and RabbitMQ accepts that.

@@ -34,10 +34,10 @@ void UnstoredKeys::remove(const std::vector<size_t>& hashes) {
 }
 
 bool UnstoredKeys::may_contain(std::string_view key) const {
-  const size_t hash = hash_of_definition(key);
   static const size_t kAllKeys = hash_of_definition("");  // The empty key stands for all of them.
   const std::lock_guard lock(mutex_);
-  return changes_by_hash_.contains(hash) || changes_by_hash_.contains(kAllKeys);
+  if (changes_by_hash_.empty()) return false;
+  return changes_by_hash_.contains(hash_of_definition(key)) || changes_by_hash_.contains(kAllKeys);
 }
 
 }  // namespace tarry

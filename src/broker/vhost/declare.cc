@@ -216,12 +216,13 @@ Result<void, PeerError> check_initial_offset(const std::string& vhost,
 Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
                                                const QueueDeclare& declare,
                                                const ExistingQueue& existing) {
-  std::string whose = queue_named(declare.name, vhost);
+  const auto whose = [&] { return queue_named(declare.name, vhost); };
   // An exclusive queue ends with its connection in any case.
   if (declare.durable != existing.durable && !declare.exclusive)
-    return inequivalent_flag("durable", whose, declare.durable);
+    return inequivalent_flag("durable", whose(), declare.durable);
   if (declare.auto_delete != existing.auto_delete)
-    return inequivalent_flag("auto_delete", whose, declare.auto_delete);
+    return inequivalent_flag("auto_delete", whose(), declare.auto_delete);
+  if (declare.arguments == existing.arguments) return {};
   const QueueType type = queue_type_of(existing.arguments);
   const bool is_fed = existing.arguments.find(kStreamSource) != nullptr;
   for (const QueueArgument& row : queue_arguments()) {
@@ -236,7 +237,7 @@ Result<void, PeerError> check_queue_equivalent(const std::string& vhost,
     if (!same && received && current) same = is_same_setting(row.name, *received, *current);
     if (!same && received && current && row.values.type == ArgumentValues::Type::age)
       same = is_same_age(*received, *current);
-    if (!same) return inequivalent_argument(row.name, whose, received, current);
+    if (!same) return inequivalent_argument(row.name, whose(), received, current);
   }
   return {};
 }

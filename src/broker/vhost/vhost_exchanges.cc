@@ -30,21 +30,22 @@ std::string in_quotes(std::string_view word) { return "'" + std::string(word) + 
 /// (docs/internals/protocol-decisions.md).
 Result<void, PeerError> check_equivalent(const std::string& vhost, const ExchangeDeclare& declare,
                                          const ExchangeSpec& existing) {
-  std::string whose = exchange_named(declare.name, vhost);
+  const auto whose = [&] { return exchange_named(declare.name, vhost); };
   std::string_view type = exchange_type_name(existing.type);
   if (declare.type != type)
-    return inequivalent("type", whose, in_quotes(declare.type), in_quotes(type));
+    return inequivalent("type", whose(), in_quotes(declare.type), in_quotes(type));
   if (declare.durable != existing.durable)
-    return inequivalent_flag("durable", whose, declare.durable);
+    return inequivalent_flag("durable", whose(), declare.durable);
   if (declare.auto_delete != existing.auto_delete)
-    return inequivalent_flag("auto_delete", whose, declare.auto_delete);
+    return inequivalent_flag("auto_delete", whose(), declare.auto_delete);
   if (declare.internal != existing.internal)
-    return inequivalent_flag("internal", whose, declare.internal);
+    return inequivalent_flag("internal", whose(), declare.internal);
+  if (declare.arguments == existing.arguments) return {};
   for (std::string_view name : known_exchange_arguments()) {
     const FieldValue* received = declare.arguments.find(name);
     const FieldValue* current = existing.arguments.find(name);
     bool same = received && current ? received->equivalent(*current) : received == current;
-    if (!same) return inequivalent_argument(name, whose, received, current);
+    if (!same) return inequivalent_argument(name, whose(), received, current);
   }
   return {};
 }
