@@ -113,6 +113,7 @@ bool TcpLink::receive() {
     catch_up_bytes_ -= std::min(catch_up_bytes_, static_cast<size_t>(n));
     ++catch_up_->reads;
   }
+  socket_.note_read(static_cast<size_t>(n));
   links_->shard().refresh_now();
   if (in_place) {
     pending_.resize(kept + static_cast<size_t>(n));
@@ -256,6 +257,7 @@ void TcpLink::on_turn_end() {
 
 ssize_t TcpLink::write(ByteSpan bytes) {
   if (hung_up_) return std::ssize(bytes);
+  socket_.note_sent();
   if (tls_) return tls_->write(bytes);
   return ::send(socket_.get(), bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
 }

@@ -41,6 +41,7 @@ void Poller::open() {
 }
 
 void Poller::wake_at(std::optional<SteadyTime> due) {
+  if (ignored_until_ && (!due || *ignored_until_ < *due)) due = ignored_until_;
   if (due == due_) return;
   due_ = due;
   if (!due) return arm(0);
@@ -81,7 +82,14 @@ void Poller::dispatch(Shard& shard, int count) {
   // A turn that was borrowed during the wait may have ended any of these sockets. The kernel will
   // report the others again.
   const bool stale = socket_left_;
-  for (next_ = 0, count_ = count; next_ < count_;) {
+  next_ = 0;
+  count_ = count;
+  if (std::exchange(ignored_until_, std::nullopt)) {
+    (void)control(EPOLL_CTL_MOD, *last_read_, EPOLLIN);  // It needs no room.
+    shard.note_handler();
+    last_read_->on_ready_(EPOLLIN);
+  }
+  while (next_ < count_) {
     const epoll_event event = events_[next_++];
     if (event.data.ptr == &timer_) {
       due_.reset();
@@ -92,14 +100,27 @@ void Poller::dispatch(Shard& shard, int count) {
   }
 }
 
+void Poller::gather_trickle(SteadyTime now) {
+  if (trickle_.goes_on(now) && last_read_ && control(EPOLL_CTL_MOD, *last_read_, 0))
+    ignored_until_ = SteadyTime{now.ns + Trickle::kPauseNs};
+}
+
+bool Poller::control(int operation, ShardSocket& socket, uint32_t events) {
+  epoll_event event{.events = events, .data = {.ptr = &socket}};
+  return ::epoll_ctl(epoll_.get(), operation, socket.get(), &event) == 0;
+}
+
 /// A socket that waits for nothing leaves the set, which would still report its errors.
 bool Poller::change(ShardSocket& socket, uint32_t events) {
   open();
   const int operation = socket.watched_ == 0 ? EPOLL_CTL_ADD
                         : events == 0        ? EPOLL_CTL_DEL
                                              : EPOLL_CTL_MOD;
-  epoll_event event{.events = events, .data = {.ptr = &socket}};
-  if (::epoll_ctl(epoll_.get(), operation, socket.get(), &event) != 0 && events != 0) return false;
+  if (!control(operation, socket, events) && events != 0) return false;
+  if (&socket == last_read_) {
+    last_read_ = nullptr;
+    ignored_until_.reset();
+  }
   if (socket.watched_ == 0) ++sockets_;
   socket.watched_ = events;
   socket.poller_ = events == 0 ? nullptr : this;
@@ -114,6 +135,16 @@ bool Poller::change(ShardSocket& socket, uint32_t events) {
 
 bool ShardSocket::watch(Shard& shard, uint32_t events) {
   return events == watched_ || (poller_ ? *poller_ : poller_of(shard)).change(*this, events);
+}
+
+void ShardSocket::note_read(size_t bytes) {
+  if (watched_ != EPOLLIN || poller_->ignored_until_) return;
+  if (std::exchange(poller_->last_read_, this) != this) poller_->trickle_.interrupt();
+  poller_->trickle_.note_read(bytes);
+}
+
+void ShardSocket::note_sent() {
+  if (poller_) poller_->note_output();
 }
 
 void ShardSocket::unwatch() {

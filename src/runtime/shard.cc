@@ -180,6 +180,7 @@ int Shard::Wakeup::wait(int most) {
     waiting = false;
     return poller.collect(most, false);
   }
+  poller.gather_trickle(shard.steady_now_);
   poller.wake_at(shard.timers_.next_due());
   current_shard = nullptr;
   ownership.vacant = true;
@@ -321,7 +322,9 @@ void Shard::flush_outboxes() {
     if (last) last->to->deliver(last->tasks);
     last = &box;
   }
-  if (last && !wakeup_->borrow_turn(*last)) last->to->deliver(last->tasks);
+  if (!last) return;
+  wakeup_->poller.note_output();
+  if (!wakeup_->borrow_turn(*last)) last->to->deliver(last->tasks);
 }
 
 bool Shard::take_mail() {

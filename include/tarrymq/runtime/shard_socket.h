@@ -12,7 +12,8 @@ class Poller;
 class Shard;
 
 /// A socket that a shard can wait for. `on_ready` gets its epoll events in each turn in which it is
-/// ready, and may change or destroy any ShardSocket. While it is watched, it belongs to that shard.
+/// ready, and may change or destroy any ShardSocket. A read may still find nothing. While the
+/// socket is watched, it belongs to that shard.
 class ShardSocket {
  public:
   ShardSocket(Descriptor socket, std::function<void(uint32_t)> on_ready)
@@ -27,6 +28,9 @@ class ShardSocket {
   /// room.
   [[nodiscard]] bool watch(Shard& shard, uint32_t events);
   void unwatch();
+  /// From these the shard learns when it may gather input (runtime/trickle.h).
+  void note_read(size_t bytes);
+  void note_sent();
   Descriptor release() {
     unwatch();
     return std::move(socket_);

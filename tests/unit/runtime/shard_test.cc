@@ -1,12 +1,10 @@
 #include <gtest/gtest.h>
 #include <sys/epoll.h>
-#include <sys/eventfd.h>
 
 #include <algorithm>
 #include <atomic>
 #include <deque>
 #include <future>
-#include <latch>
 #include <optional>
 #include <string>
 #include <thread>
@@ -14,43 +12,13 @@
 
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
+#include "unit/runtime/running_shard.h"
 
-namespace tarry {
+namespace tarry::shard_tests {
 namespace {
-
-constexpr auto kPatience = std::chrono::seconds(60);
-
-/// A shard on a thread of its own.
-class RunningShard {
- public:
-  RunningShard(uint16_t id, const Clock& clock) : shard(ShardId(id), clock) {}
-  ~RunningShard() { stop(); }
-  void start() {
-    thread_ = std::thread([this] { shard.run(); });
-  }
-  void stop() {
-    if (!thread_.joinable()) return;
-    shard.stop();
-    thread_.join();
-  }
-  Shard shard;
-
- private:
-  std::thread thread_;
-};
-
-struct Hook final : TurnHook {
-  explicit Hook(std::function<void()> f) : call(std::move(f)) {}
-  void on_turn_end() override { call(); }
-  std::function<void()> call;
-};
-
-/// A descriptor that is readable until it is closed.
-Descriptor readable() { return Descriptor(::eventfd(1, EFD_CLOEXEC)); }
 
 TEST(Shard, MailFromOneShardToAnotherArrivesInOrder) {
   constexpr int kCount = 20'000;
@@ -124,185 +92,6 @@ TEST(Shard, MailFromOutsideWakesAWaitingShard) {
     EXPECT_EQ(answer.get(), &shard.shard);
   }
   EXPECT_EQ(Shard::current(), nullptr);
-}
-
-/// Two running shards, of which the first posts to the second. Their clock stands still unless a
-/// test moves it, so no borrowed turn counts as long.
-class BorrowedTurn : public testing::Test {
- protected:
-  BorrowedTurn() {
-    from.start();
-    to.start();
-  }
-
-  /// Posts from one shard to the other until the sender's thread runs the task, which needs the
-  /// recipient to be waiting. Then it calls `work` in that turn, and returns after the call.
-  bool in_borrowed_turn(const std::function<void()>& work) {
-    const auto deadline = std::chrono::steady_clock::now() + kPatience;
-    while (std::chrono::steady_clock::now() < deadline) {
-      if (post_once(work)) return true;
-      std::this_thread::yield();
-    }
-    return false;
-  }
-  bool post_once(const std::function<void()>& work) {
-    auto borrowed = std::make_shared<std::promise<bool>>();
-    auto answer = borrowed->get_future();
-    from.shard.post([this, &work, borrowed] {
-      to.shard.post([this, &work, borrowed, sender = std::this_thread::get_id()] {
-        EXPECT_EQ(Shard::current(), &to.shard);
-        const bool same_thread = std::this_thread::get_id() == sender;
-        if (same_thread) work();
-        borrowed->set_value(same_thread);
-      });
-    });
-    return answer.get();
-  }
-  void answer_borrower() {
-    from.shard.post([this] {
-      EXPECT_EQ(Shard::current()->id().value, 0);
-      done.set_value();
-    });
-  }
-  void post_from_outside() {
-    const auto task = [this, borrower = std::this_thread::get_id()] {
-      EXPECT_NE(std::this_thread::get_id(), borrower);
-      done.set_value();
-    };
-    std::thread([&] { to.shard.post(task); }).join();
-  }
-  bool comes_true() { return done.get_future().wait_for(kPatience) == std::future_status::ready; }
-
-  class Time final : public Clock {
-   public:
-    SteadyTime steady_now() const override { return {ns.load()}; }
-    WallTime wall_now() const override { return {ns.load()}; }
-    WallTime system_now() const override { return {ns.load()}; }
-    std::atomic<int64_t> ns{1'000'000'000};
-  } clock;
-  std::promise<void> done;
-  Timer timer{[this] { done.set_value(); }};
-  Hook hook{[this] { done.set_value(); }};
-  std::function<void(int)> post_chain = [this](int left) {
-    if (left == 0) return done.set_value();
-    to.shard.post([this, left] { post_chain(left - 1); });
-  };
-  RunningShard from{0, clock}, to{1, clock};
-};
-
-TEST_F(BorrowedTurn, RunsItsHooks) {
-  ASSERT_TRUE(in_borrowed_turn([&] { to.shard.at_turn_end(TurnStage::storage, hook); }));
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, CanAnswerTheBorrower) {
-  ASSERT_TRUE(in_borrowed_turn([&] { answer_borrower(); }));
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, SetsTimersThatWakeTheShard) {
-  ASSERT_TRUE(in_borrowed_turn(
-      [&] { to.shard.timers().schedule(timer, to.shard.steady_now().plus_ms(5)); }));
-  clock.ns += 5'000'000;
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, LeavesLongerWorkToTheShardsOwnThread) {
-  ASSERT_TRUE(in_borrowed_turn([&] { post_chain(100); }));
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, DoesNotRunMailFromOutside) {
-  ASSERT_TRUE(in_borrowed_turn([&] { post_from_outside(); }));
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, MayCloseASocketThatHasEndedTheWait) {
-  ShardSocket socket(readable(), [](uint32_t) { ADD_FAILURE() << "reported after its close"; });
-  ASSERT_TRUE(in_borrowed_turn([&] {
-    const int64_t cpu_before_ns = to.shard.cpu_ns();
-    ASSERT_TRUE(socket.watch(to.shard, EPOLLIN));
-    // The thread may be blocked by this turn already, so the wait for it to run has a bound.
-    for (int i = 0; i < 10'000 && to.shard.cpu_ns() == cpu_before_ns; ++i)
-      std::this_thread::yield();
-    socket.close();
-  }));
-  to.shard.post([this] { done.set_value(); });
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, IsNotRepeatedSoonIfItTookLong) {
-  ASSERT_TRUE(in_borrowed_turn([&] { clock.ns += 10'000'000; }));
-  for (int i = 0; i < 20; ++i) EXPECT_FALSE(post_once([] {}));
-  clock.ns += 1'000'000'000;
-  EXPECT_TRUE(in_borrowed_turn([] {}));
-}
-
-TEST_F(BorrowedTurn, ASpareThreadRunsItsOwnMailInOrderWhenItEnds) {
-  const auto deadline = std::chrono::steady_clock::now() + kPatience;
-  for (bool borrowed = false; !borrowed; std::this_thread::yield()) {
-    ASSERT_LT(std::chrono::steady_clock::now(), deadline);
-    bool first_has_run = false;
-    const auto where = std::make_shared<std::promise<std::thread::id>>();
-    auto answer = where->get_future();
-    {
-      const SpareThread spare;
-      to.shard.post([&] { first_has_run = true; });
-      to.shard.post([&, where] {
-        EXPECT_TRUE(first_has_run);
-        EXPECT_EQ(Shard::current(), &to.shard);
-        where->set_value(std::this_thread::get_id());
-      });
-    }
-    EXPECT_EQ(Shard::current(), nullptr);
-    borrowed = answer.get() == std::this_thread::get_id();
-  }
-}
-
-TEST_F(BorrowedTurn, ASpareThreadNeitherRunsNorDelaysTheMailOfOthers) {
-  const SpareThread spare;
-  to.shard.post([] {});
-  post_from_outside();
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, TheMailOfASpareThreadReachesEveryShard) {
-  // The clock stands still, so nothing but mail ends a wait.
-  for (int i = 0; i < 100; ++i) {
-    std::latch both(2);
-    {
-      const SpareThread spare;
-      for (Shard* shard : {&from.shard, &to.shard}) shard->post([&] { both.count_down(); });
-    }
-    both.wait();
-    for (Shard* shard : {&from.shard, &to.shard}) {
-      const auto passed = std::make_shared<std::promise<void>>();
-      auto answer = passed->get_future();
-      shard->post([passed] { passed->set_value(); });
-      answer.wait();
-    }
-  }
-}
-
-TEST_F(BorrowedTurn, ATaskForTheRestRunsAfterTheTurn) {
-  to.shard.post([this, ended = std::make_shared<bool>(false)] {
-    when_shard_rests([this, ended] {
-      EXPECT_TRUE(*ended);
-      done.set_value();
-    });
-    to.shard.post([ended] { *ended = true; });
-  });
-  EXPECT_TRUE(comes_true());
-}
-
-TEST_F(BorrowedTurn, ATaskForTheRestAlsoRunsOnAShardThatNeverRests) {
-  const std::function<void()> go_on = [&] { to.shard.post([&] { go_on(); }); };
-  to.shard.post([&] {
-    when_shard_rests([this] { done.set_value(); });
-    go_on();
-  });
-  EXPECT_TRUE(comes_true());
-  to.stop();
 }
 
 TEST(Shard, ATimerFiresWithoutAnyOtherWorkAndNotEarly) {
@@ -634,4 +423,4 @@ TEST(Shard, MailIsNeverHandledWithATimeFromBeforeItWasPosted) {
 }
 
 }  // namespace
-}  // namespace tarry
+}  // namespace tarry::shard_tests
