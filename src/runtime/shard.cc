@@ -215,9 +215,9 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visit
   poller.wake_at(shard.timers_.next_due());
   current_shard = borrower;
   const bool unfinished = has_work() || shard.stopping_;
+  borrow_pause.note_turn(began, shard.clock_.steady_now());
   lock.unlock();
   if (unfinished) poller.wake();
-  borrow_pause.note_turn(began, shard.clock_.steady_now());
   return true;
 }
 

@@ -20,6 +20,11 @@ class BorrowedTurn : public testing::Test {
     from.start();
     to.start();
   }
+  /// Either thread may be in the other shard's turn, so both end before a shard does.
+  ~BorrowedTurn() override {
+    from.stop();
+    to.stop();
+  }
 
   /// Posts from one shard to the other until the sender's thread runs the task, which needs the
   /// recipient to be waiting. Then it calls `work` in that turn, and returns after the call.
