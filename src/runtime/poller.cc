@@ -65,7 +65,7 @@ void Poller::wake() { (void)::eventfd_write(bell_.get(), 1); }  // It counts to 
 
 bool Poller::has_events() const {
   pollfd set{epoll_.get(), POLLIN, 0};
-  return ::poll(&set, 1, 0) != 0;
+  return ignored_until_ || ::poll(&set, 1, 0) != 0;
 }
 
 bool Poller::prepare(bool wait) {

@@ -29,7 +29,7 @@ class Poller {
   /// Ends the present wait, or the next one. Any thread may call it after prepare().
   void wake();
 
-  /// Returns true if collect() would not have to wait.
+  /// Returns false if no socket has anything to report.
   bool has_events() const;
   /// Begins a round of collect() and dispatch(). Returns false if there is nothing to ask for.
   bool prepare(bool wait);
