@@ -134,7 +134,7 @@ bool Poller::change(ShardSocket& socket, uint32_t events) {
 }
 
 bool ShardSocket::watch(Shard& shard, uint32_t events) {
-  return events == watched_ || (poller_ ? *poller_ : poller_of(shard)).change(*this, events);
+  return events == watched_ || (poller_ ? *poller_ : shard.poller()).change(*this, events);
 }
 
 void ShardSocket::note_read(size_t bytes) {

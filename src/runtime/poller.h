@@ -64,6 +64,4 @@ class Poller {
   bool socket_left_ = false;  // since prepare()
 };
 
-Poller& poller_of(Shard& shard);
-
 }  // namespace tarry

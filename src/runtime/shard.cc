@@ -4,7 +4,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <boost/asio/io_context.hpp>
 #include <cstdint>
 #include <deque>
 #include <mutex>
@@ -83,45 +82,15 @@ struct Ownership {
   bool vacant = false;  // guarded by mutex; true only during the wait in Shard::run()
 };
 
-/// Attaches a shard's Poller to its io_context, where sockets find it.
-struct PollerService final : boost::asio::execution_context::service {
-  static inline boost::asio::execution_context::id id;
-  explicit PollerService(boost::asio::execution_context& owner) : service(owner) {}
-  void shutdown() override {}
-  Poller* poller = nullptr;
-  std::function<bool()> is_at_rest;
-};
-
 }  // namespace
-
-Poller& poller_of(Shard& shard) {
-  boost::asio::execution_context& context = shard.io();
-  return *boost::asio::use_service<PollerService>(context).poller;
-}
-
-bool is_at_rest(Shard& shard) {
-  boost::asio::execution_context& context = shard.io();
-  return boost::asio::use_service<PollerService>(context).is_at_rest();
-}
 
 /// The mailbox, and the ways to get a waiting shard's work done.
 struct Shard::Wakeup {
-  explicit Wakeup(Shard& owner) : shard(owner), poller(owner.clock_) {
-    boost::asio::execution_context& context = *owner.io_;
-    boost::asio::use_service<PollerService>(context).poller = &poller;
-    boost::asio::use_service<PollerService>(context).is_at_rest = [this] { return is_at_rest(); };
-  }
+  explicit Wakeup(Shard& owner) : shard(owner), poller(owner.clock_) {}
 
   bool has_work() const {
     return !shard.local_mail_.empty() || (!line.empty() && receipts_due == 0) ||
            std::ranges::any_of(shard.hooks_, [](const auto& stage) { return !stage.empty(); });
-  }
-  /// A socket stays ready until it is read, even if the shard's thread has already heard of it.
-  bool is_at_rest() {
-    const std::unique_lock lock(ownership.mutex, std::try_to_lock);
-    if (!lock || !ownership.vacant || has_work() || poller.has_events()) return false;
-    const std::lock_guard inbox_lock(mutex);
-    return inbox.empty();
   }
   void run_local_mail();
   /// Runs the handlers of the sockets that are ready.
@@ -241,7 +210,6 @@ void TurnHook::leave_turn() {
 Shard::Shard(ShardId id, const Clock& clock)
     : id_(id),
       clock_(clock),
-      io_(std::make_unique<boost::asio::io_context>(1)),
       now_(clock.wall_now()),
       steady_now_(clock.steady_now()),
       timers_(steady_now_),
@@ -265,6 +233,17 @@ Shard::~Shard() {
 }
 
 Shard* Shard::current() { return current_shard; }
+
+Poller& Shard::poller() { return wakeup_->poller; }
+
+/// A socket stays ready until it is read, even if the shard's thread has already heard of it.
+bool Shard::is_at_rest() {
+  Wakeup& own = *wakeup_;
+  const std::unique_lock lock(own.ownership.mutex, std::try_to_lock);
+  if (!lock || !own.ownership.vacant || own.has_work() || own.poller.has_events()) return false;
+  const std::lock_guard inbox_lock(own.mutex);
+  return own.inbox.empty();
+}
 
 void Shard::post(Task task) {
   Shard* here = current_shard;

@@ -9,11 +9,9 @@
 #include "tarrymq/runtime/task.h"
 #include "tarrymq/runtime/timer_wheel.h"
 
-namespace boost::asio {
-class io_context;
-}
-
 namespace tarry {
+
+class Poller;
 
 /// The order in which a turn ends. Each stage runs everything that was scheduled for it; a hook may
 /// schedule itself or others for any stage again, which runs in this turn too (up to a bound, then
@@ -43,7 +41,7 @@ class TurnHook {
 /// An event loop with a clock reading, a timer wheel and a mailbox. One thread at a time owns its
 /// state: the one in run(), or another shard's thread that borrows a turn while the first waits.
 /// Other threads post a Task, and what one shard posts to another arrives in order. The README of
-/// the runtime module describes a turn. Asio handlers must be wrapped in shard_handler().
+/// the runtime module describes a turn.
 class Shard {
  public:
   Shard(ShardId id, const Clock& clock);
@@ -67,10 +65,13 @@ class Shard {
   void stop();
   /// Returns the CPU time of the thread in run(), or 0 if there is none.
   int64_t cpu_ns() const;
+  /// Returns true if the shard is waiting, and has handled all of its mail and socket input. It may
+  /// also return false then. The calling thread must not be in a turn of this shard.
+  bool is_at_rest();
 
   // -- Only within a turn of this shard
 
-  boost::asio::io_context& io() { return *io_; }
+  Poller& poller();
   TimerWheel& timers() { return timers_; }
   /// Time as last read: since the wait for readiness ended, or by refresh_now().
   WallTime now() {
@@ -99,7 +100,7 @@ class Shard {
   void spend(int64_t steps) { steps_ += steps; }
   /// Returns true if long work may start at once, and false if it should join the line.
   bool has_room() const;
-  /// How many more sockets this turn may handle. An Asio handler that serves several counts each.
+  /// How many more sockets this turn may handle.
   int handlers_left() const;
   void note_handler() { ++handlers_; }
   /// Says that a socket's handler has put its work off, so the turn may run one more handler.
@@ -123,7 +124,6 @@ class Shard {
 
   const ShardId id_;
   const Clock& clock_;
-  std::unique_ptr<boost::asio::io_context> io_;
   WallTime now_;
   SteadyTime steady_now_;
   bool time_is_stale_ = false;  // the turn waited, and nobody has read the clock since

@@ -7,10 +7,6 @@
 #include "tarrymq/runtime/shard.h"
 
 namespace tarry {
-bool is_at_rest(Shard&);
-}
-
-namespace tarry {
 namespace {
 
 /// The first task, and the one that it posts, may run in a turn that polled its sockets too early.
@@ -37,7 +33,7 @@ void wait_for_others(Core& core, int own_posts, std::function<void()> work) {
     if (--round->left == 0) first->post(std::move(round->work));
   };
   for (Shard* shard : core.shards) {
-    if (shard == Shard::current() || is_at_rest(*shard)) continue;
+    if (shard == Shard::current() || shard->is_at_rest()) continue;
     ++round->left;
     wait_turns(*shard, own_posts, arrive);
   }

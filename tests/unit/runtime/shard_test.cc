@@ -12,6 +12,7 @@
 
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
+#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
@@ -420,6 +421,30 @@ TEST(Shard, MailIsNeverHandledWithATimeFromBeforeItWasPosted) {
     ASSERT_LT(turns, 1000);
     shard.run_turn_for_test();
   }
+}
+
+TEST(Shard, IsNeverAtRestWithInputOrMailLeft) {
+  const SystemClock clock;
+  RunningShard running(0, clock);
+  std::atomic<int> handled = 0;
+  const int bell = ::eventfd(0, EFD_NONBLOCK | EFD_CLOEXEC);
+  ShardSocket socket(Descriptor(bell), [&](uint32_t) {
+    if (eventfd_t count = 0; ::eventfd_read(bell, &count) == 0) ++handled;
+  });
+  ASSERT_TRUE(socket.watch(running.shard, EPOLLIN));
+  EXPECT_FALSE(running.shard.is_at_rest()) << "it does not run yet";
+  running.start();
+  for (int sent = 1; sent <= 3'000; ++sent) {
+    std::optional<SpareThread> spare;
+    if (sent % 3 == 0) spare.emplace();
+    sent % 3 == 1 ? (void)::eventfd_write(bell, 1) : running.shard.post([&] { ++handled; });
+    const bool is_at_rest = running.shard.is_at_rest();
+    EXPECT_TRUE(!is_at_rest || handled == sent) << sent;
+    spare.reset();
+    while (!running.shard.is_at_rest()) std::this_thread::yield();
+    EXPECT_EQ(handled, sent);
+  }
+  running.stop();
 }
 
 }  // namespace
