@@ -202,12 +202,14 @@ class Manual:
         return (row(title, form(found[broker]) if found else FAILED) for title, form in rows)
 
     def perftest(self) -> Lines:
-        found = bench_perftest.figures(self.bench.started(self.brokers), self.options.rounds, self.options.scale)
+        found = bench_perftest.figures(self.bench.started(self.brokers), self.options.rounds, self.options.scale,
+                                       self.options.workloads or bench_perftest.WORKLOADS)
+        titles = {"many": MANY, "matched": "The same, asked for LavinMQ's top rate", "busy": BUSY,
+                  "steady": "20 durable queues, asked for 5,000/s in all"}
         yield head("Workload", *(TITLES[broker] for broker in self.brokers))
-        for load, title in ((bench_perftest.MANY, MANY), (bench_perftest.BUSY, BUSY),
-                            (bench_perftest.STEADY, "20 durable queues, asked for 5,000/s in all")):
-            rows = {f"**{title}**": RATE, "Time to confirm": CONFIRM, "Time from publisher to consumer": times(""),
-                    "The broker's CPU time for each message": CPU,
+        for load in found:
+            rows = {f"**{titles[load]}**": RATE, "Time to confirm": CONFIRM,
+                    "Time from publisher to consumer": times(""), "The broker's CPU time for each message": CPU,
                     "PerfTest's CPU time for each message": CLIENT_CPU}
             for name, form in rows.items():
                 yield row(name, *(form(found[load][broker]) for broker in self.brokers))

@@ -12,7 +12,7 @@ import statistics
 import subprocess
 import sys
 import threading
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -45,6 +45,8 @@ class Load(NamedTuple):
 MANY = Load(50, "--size 500 --confirm 10 --qos 10")
 BUSY = Load(1, "--size 1024 --confirm 1000 --qos 1000 --multi-ack-every 100")
 STEADY = Load(20, "--size 500 --confirm 10 --qos 10 --rate 250")
+# "matched" is MANY at the rate that LavinMQ has reached in it, so that the times of all brokers are for equal work.
+WORKLOADS = {"many": MANY, "matched": MANY, "busy": BUSY, "steady": STEADY}
 
 
 def fetch() -> None:
@@ -112,8 +114,12 @@ def run(jvm: Process, broker: Any, load: Load, interval: int) -> Figures:
     return found
 
 
-def figures(brokers: Mapping[str, Any], rounds: int, scale: float) -> dict[Load, dict[str, Figures]]:
-    """Returns the medians of each load on each broker. The brokers take turns, after two rounds to warm the JVM up."""
+def figures(brokers: Mapping[str, Any], rounds: int, scale: float,
+            chosen: Collection[str]) -> dict[str, dict[str, Figures]]:
+    """Returns the medians of the chosen workloads on each broker. The brokers take turns, after the JVM has warmed up.
+
+    "matched" brings "many" along, and is left out without LavinMQ.
+    """
     def one_round(title: str, load: Load) -> Iterator[tuple[str, Figures]]:
         for name, broker in brokers.items():
             found = run(jvm, broker, load, max(1, round(INTERVAL_S * scale)))
@@ -126,7 +132,18 @@ def figures(brokers: Mapping[str, Any], rounds: int, scale: float) -> dict[Load,
         return {name: {key: statistics.median(turn[name][key] for turn in turns) for key in first}
                 for name, first in turns[0].items()}
 
+    check(set(chosen) <= set(WORKLOADS), f"The workloads are {', '.join(WORKLOADS)}.")
+    names = [name for name in WORKLOADS if name in chosen or (name == "many" and "matched" in chosen)]
+    results: dict[str, dict[str, Figures]] = {}
     with java() as jvm:
-        for load in BUSY, MANY:
+        for load in [BUSY] * ("busy" in names) + [MANY] * (names != ["busy"]):
             list(one_round("warm-up", load))
-        return {load: medians(load) for load in (MANY, BUSY, STEADY)}
+        for name in names:
+            load = WORKLOADS[name]
+            if name == "matched":
+                if "lavinmq" not in brokers:
+                    continue
+                each = results["many"]["lavinmq"]["received_per_s"] / load.queues
+                load = Load(load.queues, f"{load.options} --rate {each:.0f}")
+            results[name] = medians(load)
+    return results
