@@ -10,6 +10,7 @@
 namespace tarry {
 
 void AwakeQueue::run_turn() {
+  waiting_.wake_if_due();  // It asks for a turn, and this one will do.
   queue_.begin_turn();
   if (queue_.has_ended()) return refuse_commands();
   queue_.refresh_time();

@@ -31,6 +31,8 @@ constexpr int kPostponedPerTurn = 1024;
 // The timers of a crowd come due together, and each may send something.
 constexpr size_t kTimersPerTurn = 256;
 constexpr int64_t kPossibleSuspendNs = 1'000'000'000;
+// A shard that is woken about once in a tick or more often leaves its next timers to those turns.
+constexpr int64_t kTimerSlackNs = 1'000'000;
 
 // A borrowed turn that takes longer than this would have been worth a second thread. The borrower
 // then wakes other shards for a multiple of that time.
@@ -96,6 +98,7 @@ struct Shard::Wakeup {
   /// Runs the handlers of the sockets that are ready.
   void serve_sockets(bool may_wait);
   int wait(int most);
+  void set_timer();
   /// Makes sure that the shard takes its inbox.
   void signal() {
     if (!signalled.exchange(true) && waiting) poller.wake();
@@ -115,6 +118,8 @@ struct Shard::Wakeup {
   std::deque<Task> line;    // from post_slice()
   size_t receipts_due = 0;  // of shards that have mail from a turn with long work
   bool may_borrow = false;  // at the end of this turn
+  SteadyTime last_wait;
+  int64_t wait_gap_ns = 4 * kTimerSlackNs;  // a moving average
   std::atomic<clockid_t> cpu_clock{0};  // of the thread in run()
   std::mutex mutex;
   std::vector<Task> inbox;             // guarded by mutex
@@ -142,6 +147,17 @@ void Shard::Wakeup::serve_sockets(bool may_wait) {
   }
 }
 
+void Shard::Wakeup::set_timer() {
+  const int64_t now_ns = shard.steady_now_.ns;
+  const int64_t gap_ns = now_ns - std::exchange(last_wait, shard.steady_now_).ns;
+  wait_gap_ns += (std::min(gap_ns, 4 * kTimerSlackNs) - wait_gap_ns) / 8;
+  auto due = shard.timers_.next_due();
+  if (due && wait_gap_ns < kTimerSlackNs && due->ns > now_ns &&
+      due->ns - now_ns <= 2 * kTimerSlackNs)
+    due->ns += kTimerSlackNs;
+  poller.wake_at(due);
+}
+
 int Shard::Wakeup::wait(int most) {
   if (!signalled) rest_tasks->run();
   waiting = true;
@@ -150,7 +166,7 @@ int Shard::Wakeup::wait(int most) {
     return poller.collect(most, false);
   }
   poller.gather_trickle(shard.steady_now_);
-  poller.wake_at(shard.timers_.next_due());
+  set_timer();
   current_shard = nullptr;
   ownership.vacant = true;
   ownership.mutex.unlock();
@@ -181,7 +197,7 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visit
     run_local_mail();
     shard.end_turn();
   }
-  poller.wake_at(shard.timers_.next_due());
+  set_timer();
   current_shard = borrower;
   const bool unfinished = has_work() || shard.stopping_;
   borrow_pause.note_turn(began, shard.clock_.steady_now());

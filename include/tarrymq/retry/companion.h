@@ -72,6 +72,14 @@ class Companion {
   /// returns how many.
   size_t drain(uint64_t now_ms, std::span<DueEntry> out);
 
+  /// Calls `on_due` now if the timer only waits for its tick, which may begin later than a
+  /// millisecond of broker time does.
+  void wake_if_due() {
+    if (armed_ms_ > shard_.now().floor_ms() || timer_.due() <= shard_.steady_now()) return;
+    timer_.cancel();
+    wake();
+  }
+
   /// The owner can take no more for now: on_due is not called until resume().
   void pause();
   void resume();

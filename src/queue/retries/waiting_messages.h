@@ -86,6 +86,9 @@ class WaitingMessages {
 
   /// Handles the messages that are due. The companion's timer calls this.
   void drain();
+  void wake_if_due() {
+    if (companion_) companion_->wake_if_due();
+  }
   /// Resumes draining if this turn has made room.
   void end_turn() {
     if (companion_) resume();

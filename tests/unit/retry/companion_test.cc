@@ -377,5 +377,31 @@ TEST_F(CompanionTest, RandomParksAreEachDrainedOnceNeitherEarlyNorLate) {
   }
 }
 
+TEST_F(CompanionTest, AnOwnersTurnNeedNotWaitForTheTick) {
+  struct TicksLater final : Clock {
+    ManualClock time;
+    SteadyTime steady_now() const override { return {time.steady_now().ns - 400'000}; }
+    WallTime wall_now() const override { return time.wall_now(); }
+    WallTime system_now() const override { return time.system_now(); }
+    bool is_manual() const override { return true; }
+  } skewed;
+  Shard own(ShardId(0), skewed);
+  size_t taken = 0;
+  Companion waiting(*store, own, {}, [&] {
+    DueEntry out;
+    taken += waiting.drain(own.now().floor_ms(), {&out, 1});
+  });
+  waiting.park_at_once(entry(5, 1));
+  const auto taken_after = [&](int64_t ns) {
+    skewed.time.advance_ns(ns);
+    own.run_turn_for_test();
+    EXPECT_EQ(taken, 0U);
+    waiting.wake_if_due();
+    return taken;
+  };
+  EXPECT_EQ(taken_after(4'999'999), 0U);
+  EXPECT_EQ(taken_after(1), 1U);
+}
+
 }  // namespace
 }  // namespace tarry
