@@ -54,6 +54,8 @@ void AwakeQueue::run_turn() {
     end_turn_of_withdrawals();
   intake_.end_turn();
   answers_.ask_barrier();
+  const bool all_full = consumers_.count() > 0 && !consumers_.next();
+  answers_.headway().note_backlog(all_full ? lanes_.ready() : 0, settlement_.unacked());
   answers_.send_confirms();
   work_.end_turn();
   waiting_.end_turn();

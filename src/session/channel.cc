@@ -62,6 +62,7 @@ void Channel::stop() {
   if (std::exchange(waits_for_writes_, false)) connection_.end_wait();
   connection_.owed().forget(owed_);
   replies_.reset();
+  pace_.reset();
   if (unproven_) stop_input_for_returns(false);
   unproven_.reset();
   if (!tx_) return;
@@ -88,7 +89,7 @@ void Channel::end_turn() {
     check_transaction_memory();
     continue_commit();
     if (unproven_) release_proven();
-    flush_confirms();
+    if (!pace_ || !pace_->holds(connection_.shard().steady_now())) flush_confirms();
   }
   publish_figures();
 }

@@ -17,6 +17,7 @@
 #include "session/consume/rejections.h"
 #include "session/consume/unacked.h"
 #include "session/owed_replies.h"
+#include "session/publish/confirm_pace.h"
 #include "session/publish/confirms.h"
 #include "session/publish/route_cache.h"
 #include "session/publish/transaction.h"
@@ -346,6 +347,7 @@ class Channel {
   std::string rewritten_header_;  // scratch
 
   std::unique_ptr<Confirms> confirms_;  // confirm.select
+  std::unique_ptr<ConfirmPace> pace_;   // once it has been ahead of consumers
   std::unique_ptr<Unproven> unproven_;  // the same, only in a cluster
   std::unique_ptr<Transaction> tx_;     // tx.select
   uint64_t tx_publish_number_ = 0;

@@ -82,9 +82,8 @@ void ConnectionImpl::on_deadline() {
 }
 
 void ConnectionImpl::begin_close(uint16_t code, std::string_view text, uint32_t method) {
-  // Only a channel that was touched in this turn has confirms to send.
-  for (Channel* c : touched_) {
-    if (c->open()) c->flush_confirms();
+  for (const uint16_t number : channels_.numbers()) {
+    if (Channel* c = channel(number); c->open()) c->flush_confirms();
   }
   state_ = State::closing;
   if (figures_) figures_->state.store(ConnectionState::closing, std::memory_order_relaxed);

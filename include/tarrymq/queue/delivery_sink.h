@@ -55,6 +55,7 @@ struct ConfirmRange {
   bool refused = false;  // overflow reject-publish, no room on the disk, or the queue is gone
   bool no_room = false;  // refused, and only because the disk takes nothing at present
   bool missed = false;   // a cancel has found no message, or one that a consumer has
+  bool ahead = false;    // the consumers would catch up if the publisher slowed down
 };
 
 /// Answers to the commands of queue_handle.h that have a token.

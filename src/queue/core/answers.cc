@@ -75,12 +75,14 @@ void Answers::send_turn_confirms() {
 }
 
 void Answers::send(std::span<const PendingConfirm> confirms) {
+  const bool ahead = headway_.is_just_behind(
+      queue_.counts[Figure::delivered] + queue_.counts[Figure::delivered_no_ack], queue_.now_ms());
   for (size_t i = 0; i < confirms.size();) {
     const Requester to = confirms[i].to;
     ranges_.clear();
     for (; i < confirms.size() && confirms[i].to == to; ++i) {
       const ConfirmRange& range = confirms[i].range;
-      ranges_.push_back(range);
+      ranges_.emplace_back(range).ahead = ahead && !range.refused;
       if (!range.refused) queue_.counts.add(Figure::confirmed, range.last - range.first + 1);
     }
     if (RemoteBatch* batch = queue_.home.impl().addresses.batch_for(to)) {

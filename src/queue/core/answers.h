@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "queue/core/fifo.h"
+#include "queue/core/headway.h"
 #include "queue/core/queue_context.h"
 #include "queue/ready/lanes.h"
 #include "queue/shard/remote_batch.h"
@@ -62,6 +63,8 @@ class Answers {
   When when_stored(bool persistent) const {
     return persistent && queue_.identity.durable ? When::durable : When::turn_end;
   }
+
+  Headway& headway() { return headway_; }
 
   // -- Replies and notes
 
@@ -164,6 +167,7 @@ class Answers {
   QueueContext& queue_;
   std::vector<PendingConfirm> confirms_;  // sent at the end of this turn
   std::vector<ConfirmRange> ranges_;      // scratch space for send()
+  Headway headway_;
   Fifo<EarlyReply> replies_;
   Batch next_batch_;
   Fifo<Batch> batches_;  // wait for their barriers, oldest first
