@@ -9,8 +9,8 @@
 #include <system_error>
 #include <utility>
 
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::http {
 namespace {

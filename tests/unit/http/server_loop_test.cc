@@ -72,7 +72,11 @@ TEST_F(ServerLoopTest, EachTaskRunsOnceAndNoTwoHandlersOverlap) {
   std::atomic<int> tasks = 0, in_handler = 0;
   for (int n = 0; n < kTasks; ++n) {
     auto done = offer([&, n] {
-      if (n % 100 == 0) std::this_thread::sleep_for(std::chrono::microseconds(4'000 + n));
+      if (n % 100 == 0) {
+        const auto served = std::make_shared<std::promise<void>>();
+        boost::asio::post(io_, [served] { served->set_value(); });
+        served->get_future().wait();
+      }
       ++tasks;
     });
     boost::asio::post(io_, [&] {
