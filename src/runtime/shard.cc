@@ -11,9 +11,7 @@
 #include <utility>
 
 #include "runtime/poller.h"
-#include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/slices.h"
 

@@ -31,7 +31,6 @@
 #include "support/manual_clock.h"
 #include "tarrymq/broker/broker.h"
 #include "tarrymq/broker/management/retry_rules.h"
-#include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/clock.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/session/connection.h"

@@ -2,7 +2,7 @@
 
 #include "sim/sim_topology.h"
 #include "tarrymq/broker/management/retry_rules.h"
-#include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::sim {
 

@@ -5,7 +5,7 @@
 #include "sim/sim_topology.h"
 #include "storage/store_impl.h"
 #include "tarrymq/broker/management/queues.h"
-#include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::sim {
 SimWorld::SimWorld(uint64_t seed, bool verbose) : random_(seed), report_(clock_, verbose) {

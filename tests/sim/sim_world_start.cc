@@ -1,6 +1,6 @@
 #include "sim/sim_world.h"
 #include "storage/store_impl.h"
-#include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/shard.h"
 
 // A simulated broker comes up and goes down.
 

@@ -12,8 +12,8 @@
 #include "tarrymq/broker/management/policies.h"
 #include "tarrymq/broker/management/queues.h"
 #include "tarrymq/broker/management/vhosts.h"
-#include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::sim {
 namespace {

@@ -1,6 +1,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <vector>
 
@@ -143,6 +144,34 @@ class Shard {
   int handlers_ = 0, postponed_ = 0;  // in this turn
   bool stopping_ = false;
 };
+
+// Waking a thread takes longer than a small turn does. The next two save wake-ups between the
+// shards and the threads that work for them.
+
+/// Runs `task` when the calling shard's thread is about to wait, or after a few more turns, so that
+/// one wake-up of another thread covers all that a request gives it. On other threads it runs at
+/// once. The task must not touch the state of a shard.
+void when_shard_rests(Task task);
+
+/// While it exists, the thread's mail does not wake the first waiting shard that it goes to. The
+/// destructor borrows that shard's turn, or wakes it after all. The thread must hold no lock then,
+/// and must not be needed for any turn to end. It has no effect on a shard's own thread.
+class SpareThread {
+ public:
+  SpareThread();
+  ~SpareThread();
+  SpareThread(const SpareThread&) = delete;
+  SpareThread& operator=(const SpareThread&) = delete;
+
+ private:
+  friend class Shard;
+  const Shard* recipient_ = nullptr;
+  Task visit_;
+};
+
+/// For tests in which several shards share one thread: runs `work` as if on `shard`'s thread
+/// (Shard::current()), without a turn around it. Not from inside of another shard's work.
+void run_as_shard(Shard& shard, const std::function<void()>& work);
 
 /// Aborts when a shard-owned object is touched from another thread. A member of each such class.
 class ShardAffine {

@@ -25,7 +25,6 @@
 #include "broker/vhost/holding.h"
 #include "broker/vhost/misspelt_arguments.h"
 #include "broker/wording.h"
-#include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/copy_mark.h"

@@ -5,9 +5,9 @@
 
 #include "storage/files/file_calls.h"
 #include "storage/files/read_alarm.h"
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 namespace {

@@ -14,9 +14,9 @@
 #include "storage/rocksdb/rocks_check.h"
 #include "storage/rocksdb/rocks_stores_db.h"
 #include "tarrymq/runtime/bytes.h"
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/invariant.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry {
 namespace {

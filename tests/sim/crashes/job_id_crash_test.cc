@@ -7,8 +7,8 @@
 #include "sim/text_sink.h"
 #include "tarrymq/amqp/frame_encoder.h"
 #include "tarrymq/broker/management/failures.h"
-#include "tarrymq/runtime/as_shard.h"
 #include "tarrymq/runtime/log.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::sim {
 namespace {

@@ -6,7 +6,7 @@
 #include "sim/text_sink.h"
 #include "tarrymq/amqp/frame_decoder.h"
 #include "tarrymq/amqp/frame_encoder.h"
-#include "tarrymq/runtime/as_shard.h"
+#include "tarrymq/runtime/shard.h"
 
 namespace tarry::scenario {
 namespace {

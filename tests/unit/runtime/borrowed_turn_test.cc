@@ -5,7 +5,7 @@
 #include <future>
 #include <latch>
 
-#include "tarrymq/runtime/hand_off.h"
+#include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_socket.h"
 #include "unit/runtime/running_shard.h"
 

@@ -12,7 +12,6 @@
 
 #include "support/manual_clock.h"
 #include "tarrymq/runtime/clock.h"
-#include "tarrymq/runtime/hand_off.h"
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/runtime/shard_socket.h"
 #include "tarrymq/runtime/slices.h"
