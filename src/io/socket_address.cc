@@ -66,7 +66,12 @@ SocketAddresses resolve(const HostPort& where, bool numeric) {
   hints.ai_socktype = SOCK_STREAM;
   addrinfo* found = nullptr;
   const std::string service = std::to_string(where.port);
-  if (const int error = ::getaddrinfo(where.host.c_str(), service.c_str(), &hints, &found)) {
+  int error = ::getaddrinfo(where.host.c_str(), service.c_str(), &hints, &found);
+  // These names mean this machine even in a container without a hosts file (RFC 6761).
+  if (error != 0 && (hints.ai_flags & (AI_NUMERICHOST | AI_PASSIVE)) == 0 &&
+      ("." + in_lower_case(where.host)).ends_with(".localhost"))
+    error = ::getaddrinfo(nullptr, service.c_str(), &hints, &found);
+  if (error != 0) {
     const std::string cause = error == EAI_SYSTEM ? error_text(errno) : ::gai_strerror(error);
     return "cannot resolve the host name: " + cause;
   }
