@@ -30,7 +30,8 @@ def test_both_architectures_pin_the_same_versions():
 
 def test_the_list_of_libraries_is_current():
     assert Path(ROOT, "LIBRARIES.md").read_text() == bill.libraries_page(), "run tools/release pin"
-    assert {"preact", "spdlog", "librocksdb-dev"} <= {one["name"] for one in bill.components(bill.PROGRAM_SETS, "arm64")}
+    names = {one["name"] for one in bill.components(bill.PROGRAM_SETS, "arm64")}
+    assert {"preact", "spdlog", "librocksdb-dev"} <= names
 
 
 def test_the_static_build_has_every_library_that_a_target_links():

@@ -14,7 +14,7 @@ namespace {
 
 class ServerLoopTest : public ::testing::Test {
  protected:
-  ~ServerLoopTest() override { busy_.reset(); }
+  void TearDown() override { busy_.reset(); }
 
   /// Returns whether a thread of the server has run the task.
   std::future<bool> offer(std::function<void()> task = [] {}) {

@@ -21,7 +21,7 @@ class BorrowedTurn : public testing::Test {
     to.start();
   }
   /// Either thread may be in the other shard's turn, so both end before a shard does.
-  ~BorrowedTurn() override {
+  void TearDown() override {
     from.stop();
     to.stop();
   }
