@@ -13,6 +13,7 @@
 #include "tarrymq/io/networks.h"
 #include "tarrymq/io/texts.h"
 #include "tarrymq/runtime/bytes.h"
+#include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/whole_number.h"
 
 namespace tarry {
@@ -68,8 +69,7 @@ SocketAddresses resolve(const HostPort& where, bool numeric) {
   const std::string service = std::to_string(where.port);
   int error = ::getaddrinfo(where.host.c_str(), service.c_str(), &hints, &found);
   // These names mean this machine even in a container without a hosts file (RFC 6761).
-  if (error != 0 && (hints.ai_flags & (AI_NUMERICHOST | AI_PASSIVE)) == 0 &&
-      ("." + in_lower_case(where.host)).ends_with(".localhost"))
+  if (error != 0 && !numeric && ("." + in_lower_case(where.host)).ends_with(".localhost"))
     error = ::getaddrinfo(nullptr, service.c_str(), &hints, &found);
   if (error != 0) {
     const std::string cause = error == EAI_SYSTEM ? error_text(errno) : ::gai_strerror(error);
