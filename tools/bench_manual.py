@@ -32,9 +32,9 @@ import many_queues  # noqa: E402
 import measure  # noqa: E402
 import sizing  # noqa: E402
 from cluster_rig import Cluster, in_sync, run_apart  # noqa: E402
+from each_operation import report, run  # noqa: E402
 from harness import PROGRAM, Broker, check  # noqa: E402
 from harness.rabbitmq import RabbitMQ  # noqa: E402
-from operations import report, run  # noqa: E402
 
 Figures = dict[str, float]   # by the keys of tarrymqperf's result
 Cell = Callable[[Figures], str]

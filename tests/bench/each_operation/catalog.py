@@ -12,7 +12,7 @@ ENVIRONMENT = {"TARRYMQ_LINK_ALLOWED_HOSTS": "127.0.0.1"}
 
 def joined(kind: str, table: Iterable[str], recipes: dict[str, Recipe], left_out: dict[str, str]) -> dict[str, Recipe]:
     names, covered = set(table), {name.partition(",")[0] for name in recipes} | left_out.keys()
-    check(names <= covered, f"{kind}: tests/bench/operations has no recipe for {sorted(names - covered)}")
+    check(names <= covered, f"{kind}: tests/bench/each_operation has no recipe for {sorted(names - covered)}")
     return {f"{kind} {name}": recipe for name, recipe in recipes.items() if name.partition(",")[0] in names}
 
 
