@@ -22,8 +22,11 @@ foreach(part tarry_ctl_bulk tarry_ctl_commands)
   target_include_directories(${part} PRIVATE ${CMAKE_CURRENT_SOURCE_DIR})
 endforeach()
 # The linker keeps the first copy of a template, such as the parser of JSON.
-add_executable(tarrymqctl)
-target_link_libraries(tarrymqctl PRIVATE tarry_ctl_bulk tarry_ctl_commands)
+add_executable(tarrymqctl $<TARGET_OBJECTS:tarry_ctl_bulk> $<TARGET_OBJECTS:tarry_ctl_commands>)
+if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT TARRY_TRIPLET AND NOT TARRY_SANITIZE)
+  include(../cmake/ctl_archives.cmake)
+endif()
+target_link_libraries(tarrymqctl PRIVATE tarry_settings tarry_amqp)
 
 # Reads what the storage module writes, by its own code.
 add_executable(tarrymq-dump dump/tarrymq_dump.cc)

@@ -128,6 +128,10 @@ def test_the_consumer_timeout_is_for_queues_that_have_none(broker):
         next(worker.consume(name))
     until(lambda: broker.api("queues/%2F/plain")["messages_ready"] == 1, "the job should come back")
     assert [broker.api("queues/%2F/" + name)["messages_unacknowledged"] for name in hung] == [1, 1, 0]
+    channel.basic_consume("plain", lambda *_: None, auto_ack=True)
+    shown = {one["queue"]["name"]: one["consumer_timeout"] for one in broker.api("consumers")}
+    assert shown == {"plain": 300, "argument": 600_000, "policy": 700_000}
+    assert broker.api("queues/%2F/plain")["consumer_details"][0]["consumer_timeout"] == 300
 
 
 def test_the_default_queue_type_is_for_vhosts_that_have_none(broker):

@@ -244,7 +244,7 @@ void ManagementApi::admit(Request& head, Admitted done) {
 void ManagementApi::stop_workers() {
   listing_workers_.stop();
   bulk_worker_.stop();
-  served_.stop();
+  change_worker_.stop();
 }
 
 Places* ManagementApi::places_for(Work work) {
@@ -301,9 +301,13 @@ void ManagementApi::serve(std::shared_ptr<Request> request, Responder responder)
   }
   if (is_change && lead_check_ != nullptr && !request->audit.is_dry_run)
     responder = prove_lead_first(*lead_check_, request, std::move(responder));
-  if (work == Work::quick && !large) return served_.serve(std::move(request), std::move(responder));
+  if (work == Work::quick && !large && !is_change)
+    return served_.serve(std::move(request), std::move(responder));
   const bool bulky = large || work == Work::bulk || work == Work::exporting;
-  responder = (bulky ? bulk_worker_ : listing_workers_).adopt(std::move(responder));
+  WorkerPool& workers = bulky                 ? bulk_worker_
+                        : work == Work::quick ? change_worker_
+                                              : listing_workers_;
+  responder = workers.adopt(std::move(responder));
   const auto begin = [this, work, request, responder](std::shared_ptr<void> place) {
     // The broker keeps the messages in memory until their removal is stored.
     if (work == Work::taking) request->held.push_back(std::move(place));

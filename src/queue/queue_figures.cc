@@ -1,6 +1,5 @@
 #include "tarrymq/queue/queue_figures.h"
 
-#include <cstring>
 #include <numeric>
 
 #include "tarrymq/runtime/invariant.h"
@@ -21,6 +20,14 @@ constexpr auto kKindOfCell = [] {
       kinds[figure_cells::first(row.figure) + i] = row.kind;
   }
   return kinds;
+}();
+
+/// A list asks for a hundred figures of each queue, and their rows are too large to stay in a
+/// cache.
+constexpr auto kShapeOfFigure = [] {
+  std::array<FigureShape, kFigureTable.size()> shapes{};
+  for (const FigureRow& row : kFigureTable) shapes[static_cast<size_t>(row.figure)] = row.shape;
+  return shapes;
 }();
 
 constexpr std::array kFiguresOfBacklog{Figure::ready, Figure::ready_bytes, Figure::persistent};
@@ -44,9 +51,10 @@ uint64_t combine_figures(FigureKind kind, uint64_t a, uint64_t b) {
 }  // namespace
 
 uint64_t QueueNumbers::operator[](Figure figure) const {
-  const FigureRow& row = row_of(figure);
-  if (row.shape != FigureShape::computed) return stored(figure);
-  return row.formula([this](Figure term) { return stored(term); });
+  const FigureShape shape = kShapeOfFigure[static_cast<size_t>(figure)];
+  if (shape == FigureShape::single) return cells_[figure_cells::first(figure)];
+  if (shape != FigureShape::computed) return stored(figure);
+  return row_of(figure).formula([this](Figure term) { return stored(term); });
 }
 
 uint64_t QueueNumbers::stored(Figure figure) const {
@@ -95,19 +103,24 @@ void QueueNumbers::count_stream_apart() {
   for (const Figure figure : kFiguresOfBacklog) set(figure, 0);
 }
 
-void QueueNumbers::add(const QueueNumbers& more) {
-  // Totals run this for every queue. Unrolled, it has no branch on the kind.
-  using figure_cells::kLayout;
-  const auto add_cells = [&]<size_t Begin, size_t End> {
-    static constexpr std::array<uint64_t, End - Begin> kZeros{};
-    if (std::memcmp(&more.cells_[Begin], kZeros.data(), sizeof kZeros) == 0) return;
+/// Totals run this for every queue. Unrolled, it has no branch on the kind.
+template <size_t Begin, size_t End>
+void QueueNumbers::add_cells(auto value_of) {
 #pragma GCC unroll 256
-    for (size_t i = Begin; i < End; ++i)
-      cells_[i] = combine_figures(kKindOfCell[i], cells_[i], more.cells_[i]);
-  };
-  add_cells.operator()<0, kLayout.common_begin>();
-  add_cells.operator()<kLayout.common_begin, kLayout.common_end>();
-  add_cells.operator()<kLayout.common_end, kLayout.all>();
+  for (size_t i = Begin; i < End; ++i)
+    cells_[i] = combine_figures(kKindOfCell[i], cells_[i], value_of(i));
+}
+
+void QueueNumbers::add(const QueueFigures& more) {
+  using figure_cells::kLayout;
+  if (more.rare_.load(std::memory_order_relaxed) != nullptr) return add(more.read());
+  add_cells<kLayout.common_begin, kLayout.common_end>([&](size_t i) {
+    return more.common_[i - kLayout.common_begin].load(std::memory_order_relaxed);
+  });
+}
+
+void QueueNumbers::add(const QueueNumbers& more) {
+  add_cells<0, figure_cells::kLayout.all>([&](size_t i) { return more.cells_[i]; });
   if (more.cells_[figure_cells::first(Figure::next_offset)] == 0) return;  // It is no stream.
   for (const Figure figure : kFiguresOfBacklog)
     cells_[figure_cells::first(figure)] -= more.cells_[figure_cells::first(figure)];

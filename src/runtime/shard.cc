@@ -6,6 +6,7 @@
 #include <atomic>
 #include <cstdint>
 #include <deque>
+#include <iterator>
 #include <mutex>
 #include <thread>
 #include <utility>
@@ -34,17 +35,19 @@ constexpr int64_t kTimerSlackNs = 1'000'000;
 
 // A borrowed turn that takes longer than this would have been worth a second thread. The borrower
 // then wakes other shards for a multiple of that time.
-constexpr int64_t kBorrowedNsMax = 250'000;
+constexpr int64_t kBorrowedNsMax = 250'000, kUnhurriedNsMax = 1'000'000;
 constexpr int64_t kBorrowPauseFactor = 32, kBorrowPauseNsMax = 100'000'000;
 // A turn often leaves a task for the next one, which is not worth waking the thread for.
 constexpr int kBorrowedTurnsMax = 2;
+// A management request takes a dozen empty turns to see that nothing was sent before it.
+constexpr int kQuietTurnsMax = 24;
 
 /// Decides whether a thread may borrow a turn, by how long its last one took.
 class BorrowPause {
  public:
   bool lasts_at(SteadyTime now) const { return now < until_; }
-  void note_turn(SteadyTime began, SteadyTime ended) {
-    if (const int64_t took_ns = ended.ns - began.ns; took_ns > kBorrowedNsMax)
+  void note_turn(SteadyTime began, SteadyTime ended, int64_t ns_max) {
+    if (const int64_t took_ns = ended.ns - began.ns; took_ns > ns_max)
       until_ = {ended.ns + std::min(took_ns * kBorrowPauseFactor, kBorrowPauseNsMax)};
   }
 
@@ -54,7 +57,7 @@ class BorrowPause {
 thread_local BorrowPause borrow_pause;
 thread_local SpareThread* spare_thread = nullptr;
 
-/// The tasks of when_shard_rests(), for a thread in Shard::run().
+/// The tasks of when_shard_rests(), for a thread in Shard::run() or with a SpareThread.
 class RestTasks {
  public:
   void add(Task task) { tasks_.push_back(std::move(task)); }
@@ -75,6 +78,7 @@ class RestTasks {
   int turns_ = 0;
 };
 thread_local RestTasks* rest_tasks = nullptr;
+thread_local RestTasks rest_of_spare_thread;
 
 /// The right to touch a shard's state. The shard's thread holds it except while it waits.
 struct Ownership {
@@ -104,6 +108,10 @@ struct Shard::Wakeup {
   /// Runs `batch` and the end of a turn on the calling thread, or the mail that `visitor` has left.
   /// Returns false, and leaves both alone, unless the shard is idle and the thread has no pause.
   bool lend_turn(std::vector<Task>& batch, const SpareThread* visitor = nullptr);
+  /// Moves the inbox in front of the local mail. Returns false, and leaves it alone, if it has mail
+  /// that is not the visitor's. That is for the shard's own thread, because a task from outside may
+  /// wait for the other shards, as recovery does.
+  bool take_mail_of(const SpareThread* visitor);
   /// Tries lend_turn() of the recipient, if this shard can spare the time.
   bool borrow_turn(Outbox& box) {
     return may_borrow && !has_work() && !signalled.load(std::memory_order_relaxed) &&
@@ -176,29 +184,42 @@ int Shard::Wakeup::wait(int most) {
   return count;
 }
 
+bool Shard::Wakeup::take_mail_of(const SpareThread* visitor) {
+  const std::lock_guard lock(mutex);
+  if (inbox.empty()) return true;
+  if (!visitor || visitor != sole_sender) return false;
+  std::ranges::move(shard.local_mail_, std::back_inserter(inbox));
+  shard.local_mail_.clear();
+  shard.local_mail_.swap(inbox);
+  return true;
+}
+
 bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visitor) {
   const SteadyTime began = shard.clock_.steady_now();
   if (borrow_pause.lasts_at(began)) return false;
   std::unique_lock lock(ownership.mutex, std::try_to_lock);
-  if (!lock || !ownership.vacant || has_work() || shard.stopping_) return false;
-  // Earlier mail must run first. It is left to the shard's own thread, because a task from outside
-  // may wait for the other shards, as recovery does.
-  if (const std::lock_guard inbox_lock(mutex); !inbox.empty()) {
-    if (!visitor || visitor != sole_sender) return false;
-    batch.swap(inbox);
-  }
+  if (!lock || !ownership.vacant || has_work() || shard.stopping_ || !take_mail_of(visitor))
+    return false;
   Shard* borrower = std::exchange(current_shard, &shard);
   may_borrow = visitor != nullptr;
-  shard.local_mail_.swap(batch);
-  for (int n = 0; n < kBorrowedTurnsMax && has_work() && !shard.stopping_; ++n) {
+  if (!visitor) shard.local_mail_.swap(batch);
+  const int64_t ns_max = visitor ? visitor->turns_ns_max_ : kBorrowedNsMax;
+  bool is_quiet = true;
+  for (int n = 0; has_work() && !shard.stopping_; ++n) {
     shard.refresh_now();
+    // A further turn is as good as one of the shard's own thread if it has no input to miss.
+    if (n >= kBorrowedTurnsMax &&
+        (!visitor || !is_quiet || n == kQuietTurnsMax || shard.local_mail_.empty() ||
+         shard.steady_now_.ns - began.ns > ns_max || poller.has_events()))
+      break;
     run_local_mail();
     shard.end_turn();
+    is_quiet = visitor && take_mail_of(visitor);
   }
   set_timer();
   current_shard = borrower;
   const bool unfinished = has_work() || shard.stopping_;
-  borrow_pause.note_turn(began, shard.clock_.steady_now());
+  borrow_pause.note_turn(began, shard.clock_.steady_now(), ns_max);
   lock.unlock();
   if (unfinished) poller.wake();
   return true;
@@ -206,13 +227,18 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visit
 
 void when_shard_rests(Task task) { rest_tasks ? rest_tasks->add(std::move(task)) : task(); }
 
-SpareThread::SpareThread() {
-  if (!current_shard && !spare_thread) spare_thread = this;
+SpareThread::SpareThread(Urgency urgency)
+    : turns_ns_max_(urgency == Urgency::high ? kBorrowedNsMax : kUnhurriedNsMax) {
+  if (current_shard || spare_thread) return;
+  spare_thread = this;
+  rest_tasks = &rest_of_spare_thread;
 }
 
 SpareThread::~SpareThread() {
-  if (spare_thread == this) spare_thread = nullptr;
+  if (spare_thread != this) return;
   if (visit_) visit_();
+  spare_thread = nullptr;
+  std::exchange(rest_tasks, nullptr)->run();
 }
 
 TurnHook::~TurnHook() { leave_turn(); }

@@ -147,6 +147,8 @@ class QueueCounters {
   Cells cells_;
 };
 
+class QueueFigures;
+
 /// A copy of the figures of one queue, or the totals of several queues.
 class QueueNumbers {
  public:
@@ -175,6 +177,7 @@ class QueueNumbers {
   void count_stream_apart();
   /// Adds the figures of another queue, as FigureKind and count_stream_apart() describe.
   void add(const QueueNumbers& more);
+  void add(const QueueFigures& more);
   /// Adds only the counters, which is what remains of a deleted queue.
   void add_counters(const QueueNumbers& more);
 
@@ -182,6 +185,8 @@ class QueueNumbers {
 
  private:
   uint64_t stored(Figure figure) const;
+  template <size_t Begin, size_t End>
+  void add_cells(auto value_of);
 
   Cells cells_{};
 };
@@ -231,6 +236,7 @@ class QueueFigures {
   std::atomic<bool> gone{false};                 // The queue has been deleted.
 
  private:
+  friend class QueueNumbers;
   static constexpr size_t kCommonBegin = figure_cells::kLayout.common_begin;
   using AllCells = std::array<std::atomic<uint64_t>, figure_cells::kLayout.all>;
 

@@ -149,8 +149,8 @@ class Shard {
 // shards and the threads that work for them.
 
 /// Runs `task` when the calling shard's thread is about to wait, or after a few more turns, so that
-/// one wake-up of another thread covers all that a request gives it. On other threads it runs at
-/// once. The task must not touch the state of a shard.
+/// one wake-up of another thread covers all that a request gives it. With a SpareThread it runs at
+/// that one's end, and on other threads at once. The task must not touch the state of a shard.
 void when_shard_rests(Task task);
 
 /// While it exists, the thread's mail does not wake the first waiting shard that it goes to. The
@@ -158,13 +158,17 @@ void when_shard_rests(Task task);
 /// and must not be needed for any turn to end. It has no effect on a shard's own thread.
 class SpareThread {
  public:
-  SpareThread();
+  /// A thread whose own work is urgent stops borrowing after shorter turns.
+  enum class Urgency : uint8_t { low, high };
+
+  explicit SpareThread(Urgency urgency = Urgency::low);
   ~SpareThread();
   SpareThread(const SpareThread&) = delete;
   SpareThread& operator=(const SpareThread&) = delete;
 
  private:
   friend class Shard;
+  const int64_t turns_ns_max_;
   const Shard* recipient_ = nullptr;
   Task visit_;
 };

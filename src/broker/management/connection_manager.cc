@@ -55,16 +55,18 @@ class ConsumerCensus : public std::enable_shared_from_this<ConsumerCensus> {
     unanswered_ = round.size();
     for (const auto& queue : round) {
       queue->consumers([self = shared_from_this(), queue](std::vector<ConsumerInfo> consumers) {
-        self->take(queue->identity, std::move(consumers));
+        self->take(*queue, std::move(consumers));
       });
     }
   }
 
-  void take(const QueueIdentity& queue, std::vector<ConsumerInfo> consumers) {
+  void take(const QueueHandle& queue, std::vector<ConsumerInfo> consumers) {
+    const QueueIdentity& its = queue.identity;
+    const uint64_t timeout_ms = queue.figures().consumer_timeout_ms;
     std::unique_lock lock(mutex_);
     for (ConsumerInfo& consumer : consumers) {
       if (!keep_ || keep_(consumer))
-        found_.push_back({queue.vhost, queue.name, std::move(consumer)});
+        found_.push_back({its.vhost, its.name, std::move(consumer), timeout_ms});
     }
     if (--unanswered_ > 0) return;
     lock.unlock();

@@ -79,6 +79,7 @@ QueueInfo queue_info(const Registry& registry, const QueueEntry& entry) {
   info.effective_arguments = effective_arguments(entry, resolved);
   info.keeps_jobs = settings.keeps_jobs && entry.handle->figures().keeps_jobs;
   info.delivery_limit = settings.delivery_limit;
+  info.consumer_timeout_ms = settings.consumer_timeout_ms.value_or(0);
   info.flow = entry.own_flow ? registry.effective(identity, entry).flow : settings.flow;
   info.dead_letter_exchange = settings.dead_letter_exchange;
   info.dead_letter_queue = dead_letter_way(entry).queue();

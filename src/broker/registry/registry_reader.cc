@@ -156,13 +156,14 @@ uint64_t RegistryReader::add_totals(const Vhost& vhost, QueueNumbers& totals) {
   totals.add(vhost.past);
   QueueIndex::Walk walk(vhost.queue_index, {.figures = true});
   while (const QueueIndex::Item* queue = walk.next()) {
-    const QueueNumbers numbers = queue->figures->read();
     if (vhost.deleted || vhost.is_abandoned(*queue->entry)) {
-      totals.add_counters(numbers);
+      totals.add_counters(queue->figures->read());
     } else {
-      totals.add(numbers);
-      if (numbers[Figure::delayed] > 0 && queue->entry->identity().type == QueueType::holding)
-        in_exchanges += numbers[Figure::delayed];
+      const uint64_t delayed_before = totals[Figure::delayed];
+      totals.add(*queue->figures);
+      const uint64_t delayed = totals[Figure::delayed] - delayed_before;
+      if (delayed > 0 && queue->entry->identity().type == QueueType::holding)
+        in_exchanges += delayed;
     }
     count();
   }

@@ -64,9 +64,11 @@ class ManagementApi final : public Api {
   const size_t connections_max_;
   LeadCheck* const lead_check_;                                     // null on a single node
   const std::shared_ptr<char> changes_ = std::make_shared<char>();  // Each holds a reference.
-  Changes served_{context_, router_};
-  WorkerPool listing_workers_{2, WorkerPool::Help::of_server},
-      bulk_worker_{1, WorkerPool::Help::none};  // They use the members above, so they end first.
+  Changes served_{context_, router_, change_worker_};
+  // The workers use the members above, so they end first.
+  WorkerPool change_worker_{1, WorkerPool::Help::of_server};  // It waits for nobody's listing.
+  WorkerPool listing_workers_{2, WorkerPool::Help::of_server};
+  WorkerPool bulk_worker_{1, WorkerPool::Help::none};
 };
 
 /// Gives `then` the answer of GET /api/attention.

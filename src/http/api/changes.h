@@ -18,12 +18,11 @@ void take_dry_run_prefix(Request& head);
 /// preconditions. The module's README explains them.
 class Changes {
  public:
-  Changes(Context& context, const Router& router)
-      : router_(router), shown_(router), auditor_(context, shown_) {}
+  Changes(Context& context, const Router& router, WorkerPool& worker)
+      : router_(router), shown_(router, worker), auditor_(context, shown_) {}
 
   /// Runs the route's handler where the request is served.
   void serve(std::shared_ptr<Request> request, Responder responder);
-  void stop() { shown_.stop(); }
 
  private:
   class Guarded;

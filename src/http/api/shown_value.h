@@ -22,16 +22,14 @@ inline constexpr const char* kVersionHeader = "Tarry-Version";
 /// Reads these values with the caller's rights. Any thread may use it.
 class ShownValues {
  public:
-  explicit ShownValues(const Router& router) : router_(router) {}
+  ShownValues(const Router& router, WorkerPool& reader) : router_(router), reader_(reader) {}
 
   /// `then` runs on any thread. The request has the captures of `route`.
   void read(const Route& route, const Request& request, std::function<void(ShownValue)> then);
-  void stop() { reader_.stop(); }
 
  private:
   const Router& router_;
-  // With a thread of its own, a change waits for nobody's listing.
-  WorkerPool reader_{1, WorkerPool::Help::of_server};
+  WorkerPool& reader_;
 };
 
 }  // namespace tarry::http

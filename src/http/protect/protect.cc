@@ -191,7 +191,7 @@ void check_consumers(Context& context, const std::vector<ConsumerView>& consumer
     bool acks = false, no_ack = false, unlimited = false, celery = false;
   };
   std::map<std::string_view, Seen> seen;
-  for (const auto& [vhost, queue, consumer] : consumers) {
+  for (const auto& [vhost, queue, consumer, timeout_ms] : consumers) {
     Seen& one = seen[queue];
     (consumer.no_ack ? one.no_ack : one.acks) = true;
     const auto connection = context.broker.connections->find(consumer.connection);

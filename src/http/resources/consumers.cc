@@ -1,6 +1,4 @@
 // Consumers.
-#include <algorithm>
-#include <map>
 #include <optional>
 #include <unordered_set>
 
@@ -24,32 +22,6 @@ std::optional<uint64_t> number_in(const FieldTable& table, const char* name) {
   return number && *number >= 0 ? std::optional(static_cast<uint64_t>(*number)) : std::nullopt;
 }
 
-/// Within which time a delivery must be acknowledged, in ms; 0: whenever. A consumer's own goes
-/// before its queue's, which is the lower one of argument and policy.
-class Timeouts {
- public:
-  explicit Timeouts(Context& context) : context_(context) {}
-  uint64_t of(const ConsumerView& view, const FieldTable& arguments) {
-    if (const auto own = number_in(arguments, "x-consumer-timeout")) return *own;
-    const auto [known, is_new] = of_queues_.try_emplace({view.vhost, view.queue}, 0);
-    if (is_new) known->second = of_queue(view);
-    return known->second;
-  }
-
- private:
-  uint64_t of_queue(const ConsumerView& view) const {
-    const auto queue = context_.broker.queues->find(view.vhost, view.queue);
-    if (!queue) return 0;
-    const auto declared = number_in(queue->arguments, "x-consumer-timeout");
-    const auto policy = number_in(queue->effective_policy_definition, "consumer-timeout");
-    if (declared && policy) return std::min(*declared, *policy);
-    return declared.value_or(policy.value_or(0));
-  }
-
-  Context& context_;
-  std::map<std::pair<std::string, std::string>, uint64_t> of_queues_;
-};
-
 void put_consuming_channel(JsonWriter& out, Context& context, const ConsumerInfo& consumer) {
   out.put("number", consumer.channel);
   out.put("node", context.node);
@@ -64,7 +36,7 @@ void put_consuming_channel(JsonWriter& out, Context& context, const ConsumerInfo
   out.put("peer_port", info.peer_port);
 }
 
-void put_consumer(JsonWriter& out, Context& context, const ConsumerView& view, Timeouts& timeouts) {
+void put_consumer(JsonWriter& out, Context& context, const ConsumerView& view) {
   const ConsumerInfo& consumer = view.consumer;
   out.object("queue", [&] {
     out.put("name", view.queue);
@@ -82,7 +54,8 @@ void put_consumer(JsonWriter& out, Context& context, const ConsumerView& view, T
   out.put("activity_status", consumer.single_active ? "single_active" : running);
   const FieldTable arguments = arguments_of(consumer);
   out.put("arguments", arguments);
-  out.lazy("consumer_timeout", [&] { return timeouts.of(view, arguments); });
+  out.put("consumer_timeout",
+          number_in(arguments, "x-consumer-timeout").value_or(view.queue_timeout_ms));
   out.object("channel_details", [&] { put_consuming_channel(out, context, consumer); });
 }
 
@@ -114,20 +87,17 @@ Listing consumer_listing(Context& context, std::vector<ConsumerView> views) {
   return listing_of(
       std::move(views),
       [](const ConsumerView& view) -> std::string_view { return view.consumer.tag; },
-      [&context, timeouts = std::make_shared<Timeouts>(context)](JsonWriter& out,
-                                                                 const ConsumerView& view) {
-        put_consumer(out, context, view, *timeouts);
-      });
+      [&context](JsonWriter& out, const ConsumerView& view) { put_consumer(out, context, view); });
 }
 
-Listing consumer_listing(Context& context, std::string vhost, std::string queue,
+Listing consumer_listing(Context& context, const QueueInfo& queue,
                          std::vector<ConsumerInfo> consumers) {
-  return listing_of(std::move(consumers), &ConsumerInfo::tag,
-                    [&context, vhost = std::move(vhost), queue = std::move(queue),
-                     timeouts = std::make_shared<Timeouts>(context)](JsonWriter& out,
-                                                                     const ConsumerInfo& consumer) {
-                      put_consumer(out, context, {vhost, queue, consumer}, *timeouts);
-                    });
+  return listing_of(
+      std::move(consumers), &ConsumerInfo::tag,
+      [&context, vhost = queue.vhost, name = queue.name, timeout_ms = queue.consumer_timeout_ms](
+          JsonWriter& out, const ConsumerInfo& consumer) {
+        put_consumer(out, context, {vhost, name, consumer, timeout_ms});
+      });
 }
 
 void add_consumer_routes(Router& router, Context& context) {

@@ -99,7 +99,7 @@ void send_looked_at(Context& context, const Request& request, const Responder& r
   look.readers.resize(std::min(look.readers.size(), consumers_max));
   std::vector<std::pair<std::string, Listing>> lists;
   lists.emplace_back("consumer_details",
-                     consumer_listing(context, info.vhost, info.name, std::move(look.consumers)));
+                     consumer_listing(context, info, std::move(look.consumers)));
   if (info.type == QueueType::stream)
     lists.emplace_back("reader_details", reader_listing(std::move(look.readers)));
   const auto render = [&](JsonWriter& out) {

@@ -449,7 +449,8 @@ std::vector<BarrierLink*> Barrier::sync_links(const std::vector<BarrierLink*>& l
 void Barrier::publish(const std::vector<BarrierLink*>& links,
                       const std::vector<BarrierLink*>& synced) {
   std::optional<SpareThread> sends_the_confirms;
-  if (const std::lock_guard lock(mutex_); inbox_.empty()) sends_the_confirms.emplace();
+  if (const std::lock_guard lock(mutex_); inbox_.empty())
+    sends_the_confirms.emplace(SpareThread::Urgency::high);
   for (BarrierLink* link : links)
     link->publish(options_.durability != Durability::fsync || std::ranges::count(synced, link) > 0,
                   replicator_);

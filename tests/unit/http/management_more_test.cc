@@ -304,20 +304,15 @@ TEST_F(ManagementMore, WhatTypedClientsWantIsThere) {
 }
 
 TEST_F(ManagementMore, AConsumerTellsWithinWhichTimeItMustAcknowledge) {
-  QueueInfo limited = make_queue("/", "limited"), by_policy = make_queue("/", "by-policy");
-  limited.arguments.set("x-consumer-timeout", FieldValue::int64(1500));
-  limited.effective_policy_definition.set("consumer-timeout", FieldValue::int64(9000));
-  by_policy.effective_policy_definition.set("consumer-timeout", FieldValue::int64(2500));
-  broker.queue_list = {limited, by_policy, make_queue("/", "plain")};
   ConsumerInfo own;
   FieldTable arguments;
   arguments.set("x-consumer-timeout", FieldValue::int64(700));
   own.arguments = arguments.encode();
   broker.consumer_list = {
-      {"/", "limited", {}}, {"/", "limited", own}, {"/", "by-policy", {}}, {"/", "plain", {}}};
+      {"/", "limited", {}, 1500}, {"/", "limited", own, 1500}, {"/", "plain", {}}};
   std::vector<uint64_t> timeouts;
   for (const Json& one : get("/api/consumers").json()) timeouts.push_back(one["consumer_timeout"]);
-  EXPECT_EQ(timeouts, (std::vector<uint64_t>{1500, 700, 2500, 0}));
+  EXPECT_EQ(timeouts, (std::vector<uint64_t>{1500, 700, 0}));
 }
 
 TEST_F(ManagementMore, AHealthCheckOfAVhostThatIsNotThereIs404) {

@@ -49,6 +49,29 @@ class BorrowedTurn : public testing::Test {
     });
     return answer.get();
   }
+  /// Calls `work` in a turn that a SpareThread of the calling thread has borrowed.
+  bool in_turn_of_spare_thread(const std::function<void()>& work) {
+    const auto deadline = std::chrono::steady_clock::now() + kPatience;
+    while (std::chrono::steady_clock::now() < deadline) {
+      const auto borrowed = std::make_shared<std::promise<bool>>();
+      auto answer = borrowed->get_future();
+      {
+        const SpareThread spare;
+        to.shard.post([&work, borrowed, visitor = std::this_thread::get_id()] {
+          if (std::this_thread::get_id() == visitor) work();
+          borrowed->set_value(std::this_thread::get_id() == visitor);
+        });
+      }
+      if (answer.get()) return true;
+      std::this_thread::yield();
+    }
+    return false;
+  }
+  /// Lets the second shard take further turns, and tells on which thread the last one ran.
+  void take_turns(int count) {
+    if (count == 0) return last_thread.set_value(std::this_thread::get_id());
+    to.shard.post([this, count] { take_turns(count - 1); });
+  }
   void answer_borrower() {
     from.shard.post([this] {
       EXPECT_EQ(Shard::current()->id().value, 0);
@@ -72,12 +95,9 @@ class BorrowedTurn : public testing::Test {
     std::atomic<int64_t> ns{1'000'000'000};
   } clock;
   std::promise<void> done;
+  std::promise<std::thread::id> last_thread;
   Timer timer{[this] { done.set_value(); }};
   Hook hook{[this] { done.set_value(); }};
-  std::function<void(int)> post_chain = [this](int left) {
-    if (left == 0) return done.set_value();
-    to.shard.post([this, left] { post_chain(left - 1); });
-  };
   RunningShard from{0, clock}, to{1, clock};
 };
 
@@ -99,8 +119,8 @@ TEST_F(BorrowedTurn, SetsTimersThatWakeTheShard) {
 }
 
 TEST_F(BorrowedTurn, LeavesLongerWorkToTheShardsOwnThread) {
-  ASSERT_TRUE(in_borrowed_turn([&] { post_chain(100); }));
-  EXPECT_TRUE(comes_true());
+  ASSERT_TRUE(in_borrowed_turn([&] { take_turns(100); }));
+  EXPECT_EQ(last_thread.get_future().wait_for(kPatience), std::future_status::ready);
 }
 
 TEST_F(BorrowedTurn, DoesNotRunMailFromOutside) {
@@ -167,6 +187,37 @@ TEST_F(BorrowedTurn, ASpareThreadRunsItsOwnMailInOrderWhenItEnds) {
     EXPECT_EQ(Shard::current(), nullptr);
     borrowed = answer.get() == std::this_thread::get_id();
   }
+}
+
+TEST_F(BorrowedTurn, ASpareThreadTakesTheFurtherTurnsOfAQuietShard) {
+  ASSERT_TRUE(in_turn_of_spare_thread([&] { take_turns(10); }));
+  EXPECT_EQ(last_thread.get_future().get(), std::this_thread::get_id());
+}
+
+TEST_F(BorrowedTurn, ASpareThreadGivesUpAShardThatNeverRests) {
+  ASSERT_TRUE(in_turn_of_spare_thread([&] { take_turns(1000); }));
+  EXPECT_NE(last_thread.get_future().get(), std::this_thread::get_id());
+}
+
+TEST_F(BorrowedTurn, ASpareThreadGivesUpAShardThatHasOtherMail) {
+  ASSERT_TRUE(in_turn_of_spare_thread([&] {
+    post_from_outside();
+    take_turns(10);
+  }));
+  EXPECT_NE(last_thread.get_future().get(), std::this_thread::get_id());
+  EXPECT_TRUE(comes_true());
+}
+
+TEST_F(BorrowedTurn, ATaskForTheRestRunsWhenASpareThreadEnds) {
+  int runs = 0;
+  {
+    const SpareThread spare;
+    when_shard_rests([&] { ++runs; });
+    EXPECT_EQ(runs, 0);
+  }
+  EXPECT_EQ(runs, 1);
+  when_shard_rests([&] { ++runs; });
+  EXPECT_EQ(runs, 2);
 }
 
 TEST_F(BorrowedTurn, ASpareThreadNeitherRunsNorDelaysTheMailOfOthers) {

@@ -8,6 +8,7 @@ namespace tarry {
 struct ConsumerView {
   std::string vhost, queue;
   ConsumerInfo consumer;
+  uint64_t queue_timeout_ms = 0;  // for acknowledgements; 0 means none
 };
 
 class ConnectionOperations {

@@ -30,6 +30,7 @@ struct QueueInfo {
   std::shared_ptr<const FlowSettings> flow{};  // It may be null.
   RetrySettings retry{};                       // only meaningful with retry_enabled
   std::vector<std::string_view> effective_arguments{};  // Their names are static.
+  uint64_t consumer_timeout_ms = 0;                     // the effective one; 0 means none
 };
 /// The part of a QueueInfo that can be read without copying. It is valid only during the call that
 /// receives it.
