@@ -10,8 +10,8 @@
 namespace tarry {
 
 /// Delays the confirms of a channel that is getting ahead of quick consumers, so that it builds no
-/// backlog (docs/internals/scheduling.md). The channel earns each delay with half as much time
-/// without one, so it keeps at least a third of its speed.
+/// backlog (docs/internals/scheduling.md). A delay is no longer than the time since the previous
+/// confirms, so the channel keeps at least half of its speed, and a quick one gets short delays.
 class ConfirmPace {
  public:
   /// `on_due` has to call holds() again.
@@ -30,11 +30,11 @@ class ConfirmPace {
       last_held_ = count;
       return false;
     }
+    const int64_t free_ns = lap_ns(now);
     // A publisher that waits for each confirm is likely to have a user who waits too.
     const auto in_flight = static_cast<int64_t>(std::max(count, last_held_));
     if (count == 0 || in_flight < 2) return false;
-    const int64_t free_ns = lap_ns(now);
-    earned_ns_ = free_ns > kPauseNs ? 0 : std::min(earned_ns_ + kShare * free_ns, kDelayNsMax);
+    earned_ns_ = free_ns > kPauseNs ? 0 : std::min(earned_ns_ + free_ns, kDelayNsMax);
     if (earned_ns_ <= 0) return false;
     timer_.schedule_at({now.ns + std::min(earned_ns_, in_flight * kEachNsMax)});
     ahead_ = count;
@@ -42,7 +42,7 @@ class ConfirmPace {
   }
 
  private:
-  static constexpr int64_t kShare = 2, kDelayNsMax = 20'000'000, kEachNsMax = 2'000'000;
+  static constexpr int64_t kDelayNsMax = 20'000'000, kEachNsMax = 2'000'000;
   static constexpr int64_t kPauseNs = 100'000'000;  // Who rests for longer is not at full speed.
 
   int64_t lap_ns(SteadyTime now) { return now.ns - std::exchange(since_, now).ns; }

@@ -40,11 +40,12 @@ class PacedConfirms : public SessionTest {
   uint64_t sent_ = 0;
 };
 
-TEST_F(PacedConfirms, WaitTwiceAsLongAsThePublisherHasRunFreely) {
+TEST_F(PacedConfirms, WaitAsLongAsThePublisherHasRunSinceItsLastConfirms) {
   EXPECT_EQ(delay_ms(3, 10), 0);
-  EXPECT_EQ(delay_ms(3, 10), 6);
-  EXPECT_EQ(delay_ms(5, 10), 10);
-  EXPECT_EQ(delay_ms(5, 10, false), 0);
+  EXPECT_EQ(delay_ms(3, 10), 3);
+  EXPECT_EQ(delay_ms(5, 10), 5);
+  EXPECT_EQ(delay_ms(50, 10, false), 0);
+  EXPECT_EQ(delay_ms(2, 10), 2);
 }
 
 TEST_F(PacedConfirms, WaitTwoMillisecondsEachAndTwentyAtMost) {
