@@ -261,8 +261,15 @@ Model::Offers Model::early_offers(int queue, int at, bool by_get) const {
   // Such a get does not wait for the sorting or for a sync.
   const bool may_miss = by_get && grouped(queue) && (whole.sorting || at < whole.syncs_until);
   Offers found;
-  for (Offer offer : offers_in_turn(queue, at, Asked::early)) {
+  const Offers in_turn = offers_in_turn(queue, at, Asked::early);
+  for (Offer offer : in_turn) {
     const Copy& copy = copies_[offer.copy];
+    // Of two messages that arrived together, the old one may be the first of its group (rule 11).
+    const auto is_old_head = [&](Offer other) {
+      return key_of(copies_[other.copy]) == key_of(copy) && !is_new(copies_[other.copy]);
+    };
+    if (!takes_any && ordered(queue, key_of(copy)) && std::ranges::any_of(in_turn, is_old_head))
+      offer.leave = Leave::allowed;
     if (may_miss || (!takes_any && gate(queue, key_of(copy)).may_stand_aside))
       offer.leave = Leave::allowed;
     if (takes_any || is_untried(copy)) found.push_back(offer);
