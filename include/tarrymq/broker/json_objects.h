@@ -1,6 +1,7 @@
 #pragma once
 
 #include "tarrymq/broker/json_reader.h"
+#include "tarrymq/broker/management/exchanges.h"
 #include "tarrymq/broker/objects.h"
 #include "tarrymq/session/vhost_port.h"
 
@@ -9,8 +10,6 @@
 // put_fields() keeps to the alphabetical order that an export has.
 namespace tarry {
 
-struct BindingInfo;
-struct ExchangeInfo;
 class JsonWriter;
 
 /// What is said about a vhost. An existing vhost keeps the rest.
