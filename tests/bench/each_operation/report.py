@@ -95,9 +95,12 @@ def summary(rows: list[Row]) -> Iterator[str]:
     has_old = OLD in brokers_in(rows)
     kinds = {"amqp": "AMQP methods", "http": "HTTP routes", "ctl": "Commands", "client": "Sequences of clients"}
     groups = {title: [row for row in rows if row.name.split()[0] == kind] for kind, title in kinds.items()}
+    groups["All"] = rows
+    if set(PEERS) <= set(brokers_in(rows)):   # The rows that only RabbitMQ has flatter the mean.
+        groups["Those that LavinMQ has"] = [row for row in rows if row.us("lavinmq")]
     yield from table(["Kind", "Rows", "With a peer", "Behind", "Mean lead", "Bound by the bare server",
                       "Of those, over 15% above it", "Mean lead of the others", *["Mean gain on old"] * has_old],
-                     (line(title, some) for title, some in {**groups, "All": rows}.items() if some))
+                     (line(title, some) for title, some in groups.items() if some))
 
 
 def everything(rows: list[Row]) -> Iterator[str]:
