@@ -23,7 +23,7 @@ uint64_t page_bytes() { return static_cast<uint64_t>(sysconf(_SC_PAGESIZE)); }
 uint64_t open_descriptors(uint64_t limit) {
   // Since Linux 6.2, the folder's size is their number.
   if (struct stat own{}; ::stat("/proc/self/fd", &own) == 0 && own.st_size > 0)
-    return static_cast<uint64_t>(own.st_size);
+    return std::min(static_cast<uint64_t>(own.st_size), limit);
   const std::unique_ptr<DIR, int (*)(DIR*)> folder(::opendir("/proc/self/fd"), ::closedir);
   if (!folder) return errno == EMFILE ? limit : 0;
   uint64_t count = 0;
