@@ -147,6 +147,27 @@ def backup_under_load(folder):
         check(broker.stop() == 0, "the broker did not end well")
 
 
+def backup_has_the_last_settlements(folder):
+    """No client waits for an acknowledgement or a rejection to be written, so the backup has to."""
+    with Broker(folder) as broker, connect(broker) as connection:
+        channel = connection.channel()
+        channel.confirm_delivery()
+        channel.queue_declare("q", durable=True, arguments={"x-delayed-retry-min": 3_600_000})
+        for body in b"done", b"failed":
+            channel.basic_publish("", "q", body)
+        done, failed = (channel.basic_get("q")[0].delivery_tag for _ in range(2))
+        copy = os.path.join(folder, "copy", "data")
+        os.mkdir(os.path.dirname(copy))
+        channel.basic_ack(done)
+        channel.basic_nack(failed)
+        channel.queue_declare("q", passive=True)   # The queue has seen both.
+        broker.api("backup", {"directory": copy})
+        until(lambda: broker.api("backup")["state"] == "done", "the backup")
+    with Broker(os.path.dirname(copy)) as restored:
+        queue = restored.api("queues/%2F/q")
+        check((queue["messages_ready"], queue["messages_delayed"]) == (0, 1), queue)
+
+
 def backup_refused(folder):
     with Broker(folder) as broker:
         there = os.path.join(folder, "there")
@@ -290,6 +311,7 @@ def other_formats(folder):
 
 @cases([
     ("a backup under load, and a start on it", backup_under_load),
+    ("a backup has the last settlements", backup_has_the_last_settlements),
     ("a backup that cannot be", backup_refused),
     ("drain", drain),
     ("log rotation", log_rotation),

@@ -28,6 +28,7 @@
 #include "tarrymq/runtime/shard.h"
 #include "tarrymq/storage/copy_mark.h"
 #include "tarrymq/storage/store.h"
+#include "tarrymq/storage/store_shard.h"
 #include "tarrymq/storage/wipe.h"
 
 namespace tarry {
@@ -80,6 +81,7 @@ class BrokerImpl final : public Broker {
   void close_connections() override;
   bool stop() override;
   void flush(std::function<void()> done) override;
+  void when_stored(std::function<void()> done) override;
 
   size_t shard_count() const override { return core_.shards.size(); }
   QueueShard& queue_shard(size_t index) override { return *core_.queue_shards[index]; }
@@ -157,6 +159,17 @@ void BrokerImpl::flush_shards(const std::function<void()>& done) {
         if (--*left > 0) return;
         core_.audit->flush();
         core_.when_durable(done);
+      });
+    });
+  }
+}
+
+void BrokerImpl::when_stored(std::function<void()> done) {
+  auto left = std::make_shared<std::atomic<size_t>>(core_.shards.size());
+  for (size_t i = 0; i < core_.shards.size(); ++i) {
+    core_.shards[i]->post([this, i, left, done] {
+      core_.queue_shards[i]->store().when_durable([left, done] {
+        if (--*left == 0) done();
       });
     });
   }

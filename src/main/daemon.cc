@@ -497,6 +497,7 @@ Operations::Daemon Daemon::hooks() {
   daemon.end_links = [this] {
     if (listener_) end_sockets();
   };
+  daemon.when_stored = [this](auto done) { broker_->when_stored(std::move(done)); };
   daemon.goodbye_timeout_ms = settings_.goodbye_timeout_ms;
   daemon.connections_max = connections_max();
   return daemon;

@@ -1,5 +1,7 @@
 #include "main/operations.h"
 
+#include <future>
+
 #include "tarrymq/runtime/log.h"
 #include "tarrymq/runtime/start_thread.h"
 
@@ -32,6 +34,17 @@ Result<void, std::string> Operations::start_backup(const std::string& directory)
   return {};
 }
 
+/// A backup copies files, and a shard keeps acknowledgements and rejections for a moment before it
+/// writes them. The wait is limited, because a cluster that cannot confirm needs backups too. It
+/// has written its own files by then.
+void Operations::await_settlements() const {
+  constexpr std::chrono::seconds kPatience{1};
+  const auto stored = std::make_shared<std::promise<void>>();
+  const std::future<void> passed = stored->get_future();
+  daemon_.when_stored([stored] { stored->set_value(); });
+  passed.wait_for(kPatience);
+}
+
 void Operations::run_backup(const std::string& directory) {
   log_for("main")->info("backup to {} started", directory);
   std::shared_ptr<BackupProgress> progress;
@@ -39,6 +52,7 @@ void Operations::run_backup(const std::string& directory) {
     std::lock_guard lock(mutex_);
     progress = progress_;
   }
+  await_settlements();
   const auto made = back_up(store_, directory, *progress, cancel_);
   std::lock_guard lock(mutex_);
   backing_up_ = false;

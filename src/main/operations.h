@@ -27,6 +27,7 @@ class Operations final : public ProcessOperations {
     std::function<void()> end_links;        // main thread: ends what is left
     uint64_t goodbye_timeout_ms = 1'000;    // between these two
     uint64_t connections_max = UINT64_MAX;
+    std::function<void(std::function<void()>)> when_stored;  // any thread: as in Broker
   };
   Operations(Store& store, const Clock& clock, Daemon daemon)
       : store_(store), clock_(clock), daemon_(std::move(daemon)) {}
@@ -51,6 +52,7 @@ class Operations final : public ProcessOperations {
   void stop();
 
  private:
+  void await_settlements() const;
   void run_backup(const std::string& directory);
 
   Store& store_;

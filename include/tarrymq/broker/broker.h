@@ -98,6 +98,9 @@ class Broker {
   virtual bool stop() = 0;
   /// Does the writing of stop() without blocking. `done` runs on any thread.
   virtual void flush(std::function<void()> done) = 0;
+  /// Runs `done` on any thread once all that the queues have done until now is durable, including
+  /// the settlements that nobody waits for.
+  virtual void when_stored(std::function<void()> done) = 0;
 
   virtual size_t shard_count() const = 0;
   /// What Connection::create() takes as `home` on shard `index`.
