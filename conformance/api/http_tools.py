@@ -252,18 +252,18 @@ def nagios_checks(world):
 
 
 def curl_examples(world):
-    """Runs the curl lines of docs/reference/http-api.md as they are written."""
+    """Runs the shell blocks of docs/reference/http-api.md as they are written, as one script."""
     need("curl")
+    need("jq")
     with open(os.path.join(ROOT, "docs", "reference", "http-api.md")) as file:
-        lines = [line.strip() for line in file if line.strip().startswith("curl ")]
-    check(len(lines) >= 4, "docs/reference/http-api.md has %d curl lines" % len(lines))
-    world.admin("declare", "queue", "name=orders", "durable=true", 'arguments={"x-delayed-retry-min": 500}')
+        blocks = re.findall(r"^```sh\n(.*?)^```$", file.read(), re.M | re.S)
+    check(len(blocks) >= 4, "docs/reference/http-api.md has %d shell blocks" % len(blocks))
     world.admin("declare", "queue", "name=exports", "durable=true", 'arguments={"x-group-by": "routing-key"}')
-    for line in lines:
-        command = line.replace("15672", str(world.broker.http)).replace("curl ", "curl -f ", 1)
-        done = subprocess.run(["/bin/bash", "-c", command], cwd=world.folder, stdout=subprocess.PIPE,
-                              stderr=subprocess.STDOUT, timeout=60)
-        check(done.returncode == 0, "%s: status %d, %s" % (line, done.returncode, done.stdout.decode(errors="replace")))
+    prelude = 'set -euxo pipefail\ncurl() { command curl --fail --silent --show-error "$@"; }\n'
+    script = prelude + "".join(blocks).replace("15672", str(world.broker.http))
+    done = subprocess.run(["/bin/bash", "-c", script], cwd=world.folder, stdout=subprocess.DEVNULL,
+                          stderr=subprocess.PIPE, timeout=60)
+    check(done.returncode == 0, "status %d: %s" % (done.returncode, done.stderr.decode(errors="replace")[-500:]))
 
 
 def prometheus_parses(world):
