@@ -43,8 +43,8 @@ OTHER_NAMES = {
     "garbage_collection", "messages_ram", "rule_files", "set_timestamp",
     "https_proxy", "resource_access", "offline_access", "update_secret", "authorization_details",
     "auth_time", "extra_scope",
-    # These five are RabbitMQ's.
-    "consumer_timeout", "quorum_queue", "delete_multiple", "consumer_cancel_notify", "rabbitmq_policy",
+    # These four are RabbitMQ's.
+    "consumer_timeout", "quorum_queue", "consumer_cancel_notify", "rabbitmq_policy",
     "cause_id", "dead_letters", "no_consumer", "no_stream", "feed_stopped", "no_target",
     "no_key", "failures_seen", "changes_truncated", "completed_by_protect",
     "with_own_dead_letter_exchange", "queue_names_with_own_dead_letter_exchange",
@@ -55,7 +55,6 @@ OTHER_NAMES = {
     "server_name_indication", "uri_path", "verify_none", "basic_nack", "basic_publish", "test_orders", "to_s",
 }
 ETCD_FLAGS = {"--config-file", "--trusted-ca-file"}
-RABBITMQADMIN_FLAGS = {"--columns", "--expiration", "--idempotently", "--non-interactive"}
 REMOVED_FLAGS = {"--delayed-retry-min", "--delivery-limit"}   # An upgrade step names them.
 ADD_LINKS = """tarrymqctl add_shovel s --src-exchange amq.topic --src-exchange-key a --dest-queue b
 tarrymqctl add_shovel t --src-queue b --dest-exchange amq.direct --dest-exchange-key c
@@ -175,7 +174,7 @@ def flags_exist(site: Site) -> None:
     ours = "\n".join(piece for piece in CODE if piece.startswith(("--", "tarrymq")))
     flag = r"(?<![\w-])--[a-z][a-z-]*"
     require_known("unknown flags", set(re.findall(flag, ours)) - REMOVED_FLAGS,
-                  set(re.findall(flag, helps)) | ETCD_FLAGS | RABBITMQADMIN_FLAGS)
+                  set(re.findall(flag, helps)) | ETCD_FLAGS)
 
 
 def settings_and_fields_exist(site: Site) -> None:
