@@ -88,8 +88,9 @@ def the_worker_of_the_readme(s: Session) -> None:
 
 def the_five_situations(s: Session) -> None:
     """The program asserts its results. It forks, so it gets a process of its own."""
-    arguments = (example("flow-order"), example("flow-turns"), example("flow-outage"), example("flow-suspects"),
-                 example("flow-rate"))
+    arguments = map(repr, [{"x-group-by": "header:key", "x-group-order": "keep"}, {"x-group-by": "header:key"},
+                           {"x-breaker-failures": 5}, {"x-isolate-suspects": True},
+                           {"x-rate-limit": "10/s", "x-group-by": "header:key", "x-group-rate": "2/s"}])
     program = os.path.join(ROOT, "conformance", "support", "flow_situations.py")
     done = subprocess.run([sys.executable, program, s.broker.url, *arguments], capture_output=True, text=True,
                           timeout=5 * DEADLINE_S)
@@ -112,7 +113,10 @@ def halted_groups_and_a_rule_with_flow_settings(s: Session) -> None:
     s.expect("order-events", messages_ready=1, groups_halted=1)
 
     s.channel.queue_declare("shop.mails", durable=True)
-    s.shell(example("flow-rule"))
+    s.shell(r"""
+        tarrymqctl protect '^shop\.' --group-by header:order --group-order keep
+        tarrymqctl flow_set shop.mails --rate-limit 10/s
+    """)
     sources = s.api("queues/%2F/shop.mails/flow")["sources"]
     check([sources[key] for key in ("group_order", "breaker_failures", "rate")] == ["rule", "rule", "override"],
           f"the sources are {sources}")
@@ -120,9 +124,9 @@ def halted_groups_and_a_rule_with_flow_settings(s: Session) -> None:
 
 def override_commands(s: Session) -> None:
     s.python(example("queue").replace("refunds", "orders"))
-    for command, override in zip(example("override-commands").splitlines(), [{"min": 1000, "limit": 3}] * 2 + [{}],
-                                 strict=True):
-        s.shell(command)
+    commands = ("retry_set orders --min 1s --limit 3", "retry orders", "retry_clear orders")
+    for command, override in zip(commands, [{"min": 1000, "limit": 3}] * 2 + [{}], strict=True):
+        s.shell("tarrymqctl " + command)
         check(s.api("queues/%2F/orders/retry")["override"] == override, f"the override after {command}")
 
 

@@ -1,7 +1,6 @@
 """What a consumer and an operator can say of a retry, with pika, curl's requests and kill -9 (retry-spec 35, 36, 41).
 
-It runs several examples of docs/reference/retries.md and docs/protect.md. Every wait is for
-an event, with a deadline.
+It runs the queue's example in docs/protect.md. Every wait is for an event, with a deadline.
 
 Run it with `tools/test conformance/retries/own_word.py`.
 """
@@ -287,7 +286,7 @@ def drain_slowly(channel, queue, count):
     return sorted(bodies)
 
 
-def the_documented_consumer(broker):
+def a_consumer_that_reports(broker):
     class Busy(Exception):
         pass
 
@@ -302,8 +301,22 @@ def the_documented_consumer(broker):
         if body == b"surprise":
             raise KeyError("iban")
 
-    names = {"pika": pika, "handle": handle, "Busy": Busy, "Malformed": Malformed}
-    exec(example("python"), names)
+    def fail(channel, properties, error, headers):
+        report = pika.BasicProperties(headers={"x-retry-error": repr(error), **headers})
+        channel.basic_publish("amq.retry", properties.headers["x-tarry-receipt"], b"", report)
+
+    def on_message(channel, method, properties, body):
+        try:
+            handle(body)
+        except Busy as error:
+            fail(channel, properties, error, {"x-retry-delay": 30000})
+        except Malformed as error:
+            fail(channel, properties, error, {"x-retry-permanent": True})
+        except KeyError as error:
+            fail(channel, properties, error, {})
+        else:
+            channel.basic_ack(method.delivery_tag)
+
     with connect(broker) as connection:
         channel = connection.channel()
         declare(channel, "example", x_delayed_retry_min=HOUR_MS, x_dead_letter_exchange="",
@@ -312,7 +325,7 @@ def the_documented_consumer(broker):
         began = time.monotonic()
         for body in ("good", "busy", "malformed", "surprise"):
             publish(channel, "example", body)
-        channel.basic_consume("example", names["on_message"], arguments={"x-tarry-receipts": True})
+        channel.basic_consume("example", on_message, arguments={"x-tarry-receipts": True})
         until(lambda: connection.process_data_events(0.05) or (
             figures(broker, "example")["messages"] == figures(broker, "example")["messages_delayed"] == 2),
             "all handled")
@@ -327,7 +340,7 @@ def the_documented_consumer(broker):
 
 CHECKS = [a_delay_for_this_message, a_permanent_failure, errors_settle_nothing, the_exchange_is_not_to_be_changed,
           confirmed_settlements_survive_kill_9, the_documented_queue, the_override_of_a_live_queue, the_preview_of_a_schedule,
-          at_least_once_loses_nothing, the_documented_consumer]
+          at_least_once_loses_nothing, a_consumer_that_reports]
 WITH_CURL = (the_override_of_a_live_queue, the_preview_of_a_schedule)
 
 

@@ -1,6 +1,5 @@
 """Tests retry rules and overrides on queues that were declared without retries (retry-spec 43 to 45).
 
-One case runs the rules' examples in docs/reference/retries.md.
 Run it with `tools/test conformance/retries/retry_rules.py`.
 """
 import contextlib
@@ -10,7 +9,7 @@ from typing import Iterator
 
 import pika
 import pytest
-from examples import example, shell
+from examples import shell
 from harness import Broker, cases, check, need
 from retry_world import HOUR_MS, World, same
 
@@ -303,14 +302,15 @@ def a_rule_reaches_all_of_many_queues_while_others_are_deleted(w: World) -> None
 
 
 @pytest.mark.clients
-def test_the_examples_of_the_page(w: World) -> None:
+def test_rules_and_overrides_by_command_and_over_http(w: World) -> None:
     need("curl")
     w.declare("shop.orders")
     w.declare("orders")
-    dry_run = example("rule-commands").splitlines()[0] + " --dry-run"
-    check("shop.orders" in shell(w.broker, dry_run), "the dry run does not name the queue")
+    set_rule = (r"tarrymqctl retry_rule_set shop '^shop\.' --min 500ms --multiplier 2 --limit 5"
+                " --dead-letter-queue failed-messages")
+    check("shop.orders" in shell(w.broker, set_rule + " --dry-run"), "the dry run does not name the queue")
     same(w.call("GET", "retry-rules"), [])
-    shell(w.broker, example("rule-commands"))
+    shell(w.broker, set_rule + "; tarrymqctl list_retry_rules")
     shown = w.retry("shop.orders")
     same((shown["schedule"], shown["effective"]["dead_letter_queue"]),
          ([500, 1000, 2000, 4000, 8000], "failed-messages"))
@@ -325,8 +325,9 @@ def test_the_examples_of_the_page(w: World) -> None:
     """)
     check('"queues":1' in answers, "the rule covers no queue")
     same(w.call("GET", "retry-rules"), [])
-    for command, enabled in zip(example("override-commands").splitlines(), (True, True, False), strict=True):
-        shell(w.broker, command)
+    for command, enabled in (("retry_set orders --min 1s --limit 3", True), ("retry orders", True),
+                             ("retry_clear orders", False)):
+        shell(w.broker, "tarrymqctl " + command)
         same(w.retry("orders")["enabled"], enabled)
 
 
