@@ -48,6 +48,8 @@ def test_no_route_acts_on_a_request_for_a_dry_run(broker):
             answer = broker.request(method.upper(), "/api/dry-run/" + target)
             asked = broker.request(method.upper(), f"/api/{target}?dry_run=true")
             assert max(answer.status, asked.status) < 500, f"{method} {path}: {answer.text} {asked.text}"
+            for misspelt in "dry-run=true", "DryRun":
+                assert broker.request(method.upper(), f"/api/{target}?{misspelt}").status >= 400, f"{method} {path}"
             if "x-tarry-dry-run" not in methods[method]:
                 assert answer.status == 400, f"{method} {path}: {answer.text}"
             elif answer.status < 300:

@@ -69,6 +69,11 @@ Response with_fields(Response response, const Json& fields) {
   return out;
 }
 
+/// Unknown parameters are ignored, as in RabbitMQ, but whoever sends this one expects no change.
+bool is_misspelt_dry_run(const std::string& parameter) {
+  return parameter != "dry_run" && in_lower_case(parameter).starts_with("dry");
+}
+
 /// A route that does not know the parameter must not make the change that it was to try out.
 bool has_foreign_dry_run_parameter(const Request& request) {
   const std::string* value = request.query_value("dry_run");
@@ -301,6 +306,11 @@ void Changes::serve(std::shared_ptr<Request> request, Responder responder) {
     if (put != nullptr && put->query_capture == route.query_capture)
       return get_with_etag(*put, std::move(request), std::move(responder));
     return route.handler(std::move(request), std::move(responder));
+  }
+  for (const auto& [key, value] : request->query) {
+    if (!is_misspelt_dry_run(key)) continue;
+    return responder.send(Response::bad_request("unknown query parameter '" + key +
+                                                "': expected dry_run; nothing was changed"));
   }
   if (has_foreign_dry_run_parameter(*request)) request->audit.is_dry_run = true;
   if (!request->audit.is_dry_run && request->confirm.empty() && request->if_match.empty() &&
