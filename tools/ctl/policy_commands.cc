@@ -31,8 +31,10 @@ void say_keys_without_effect(Session& session, const std::string& policy_path) {
   if (session.quiet) return;
   const Answer answer = session.client().try_call("GET", policy_path);
   if (answer.status != 200) return;  // Somebody may have removed the policy already.
-  for (const Json& key : answer.json().value("keys_without_effect", Json::array()))
+  const Json policy = answer.json();
+  for (const Json& key : at_path(policy, "keys_without_effect"))
     session.say(cell(key) + " is kept but has no effect on this broker");
+  if (policy.contains("warning")) session.warn(cell(policy["warning"]));
 }
 
 /// Sets or removes a policy, and says what that does to queues.

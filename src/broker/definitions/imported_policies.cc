@@ -438,7 +438,8 @@ FilePolicy sort_keys(ImportedPolicy imported, std::vector<std::string>& notes) {
   PolicyInfo rest = policy.info;
   for (const RemovedKey& one : remove_unknown_keys(rest, policy.for_operators))
     notes.push_back(policy.label + ": " + one.key + " left out: " + one.reason);
-  if (is_foreign(policy.origin) && rest.apply_to == "streams") rest.apply_to = "all";
+  if (const auto warning = why_streams_ignore(rest); warning && !is_foreign(policy.origin))
+    notes.push_back(policy.label + ": " + *warning);
   for (const std::string& key : policy_keys_without_effect(rest))
     notes.push_back(policy.label + ": " + key + " is kept but has no effect on this broker");
   policy.kept = std::move(rest.definition);

@@ -69,11 +69,14 @@ std::optional<std::string> complaint_about_federation(const PolicyInfo& info,
   return std::nullopt;
 }
 
+bool suits_streams(const std::string& key) {
+  const QueueArgument* row = find_policy_key(key, false);
+  return row ? row->has(QueueArgument::kStreamPolicy) : is_delayed_retry_key(key);
+}
+
 bool suits_streams(const FieldTable& definition) {
-  return std::ranges::all_of(definition.entries, [](const auto& entry) {
-    const QueueArgument* row = find_policy_key(entry.first, false);
-    return row ? row->has(QueueArgument::kStreamPolicy) : is_delayed_retry_key(entry.first);
-  });
+  return std::ranges::all_of(definition.entries,
+                             [](const auto& entry) { return suits_streams(entry.first); });
 }
 
 }  // namespace
@@ -163,13 +166,22 @@ std::vector<RemovedKey> remove_unknown_keys(PolicyInfo& info, bool operator_poli
 }
 
 std::vector<std::string> policy_keys_without_effect(const PolicyInfo& policy) {
-  const bool applies_to_nothing = policy.apply_to == "streams" && !suits_streams(policy.definition);
   std::vector<std::string> keys;
   for (const auto& [key, value] : policy.definition.entries) {
     const QueueArgument* row = find_policy_key(key, false);
-    if (applies_to_nothing || (row && row->has(QueueArgument::kNoEffect))) keys.push_back(key);
+    if (row && row->has(QueueArgument::kNoEffect)) keys.push_back(key);
   }
   return keys;
+}
+
+std::optional<std::string> why_streams_ignore(const PolicyInfo& policy) {
+  if (policy.apply_to != "streams" && !policy.definition.find("max-age")) return std::nullopt;
+  for (const auto& [key, value] : policy.definition.entries) {
+    if (suits_streams(key)) continue;
+    return "Streams ignore this whole policy, because " + key +
+           " is not for them. Give them a policy of their own.";
+  }
+  return std::nullopt;
 }
 
 const Policy* ruling_policy(const PolicySet& policies, std::string_view name, PolicyTarget target) {

@@ -20,6 +20,7 @@ Json policy_json(const PolicyInfo& policy) {
   out["name"] = policy.name;
   if (const auto keys = policy_keys_without_effect(policy); !keys.empty())
     out["keys_without_effect"] = keys;
+  if (const auto warning = why_streams_ignore(policy)) out["warning"] = *warning;
   return out;
 }
 
@@ -51,13 +52,14 @@ void log_keys_without_effect(const PolicyInfo& policy) {
     log_for("http")->warn("policy '{}' in vhost '{}': {} is kept but has no effect on this broker",
                           policy.name, policy.vhost, key);
   }
+  if (const auto warning = why_streams_ignore(policy))
+    log_for("http")->warn("policy '{}' in vhost '{}': {}", policy.name, policy.vhost, *warning);
 }
 
 /// Other parameters are ignored, as in RabbitMQ.
 bool is_dry_run(Request& request, BodyReader& reader) {
-  const auto is_dry = [](const auto& parameter) { return parameter.first.starts_with("dry"); };
   request.audit.is_dry_run |=
-      (reader.has("dry_run") || std::ranges::any_of(request.query, is_dry)) &&
+      (reader.has("dry_run") || request.query_value("dry_run") != nullptr) &&
       asks_for_dry_run(request, reader);
   return request.audit.is_dry_run;
 }
@@ -87,6 +89,7 @@ void note_reach(const PolicyInfo& policy, Report& report) {
                                                                : "queues";
   report.notes.push_back("It is for all matching " + objects + ", also those declared later.");
   if (policy.pattern.empty()) report.warnings.emplace_back("An empty pattern matches every name.");
+  if (const auto warning = why_streams_ignore(policy)) report.warnings.push_back(*warning);
   for (const std::string& key : policy_keys_without_effect(policy))
     report.notes.push_back(key + " is kept, but has no effect on this broker.");
 }
@@ -151,11 +154,9 @@ Response get_policy(Context& context, const Request& request, bool is_operator) 
 void delete_policy(Context& context, std::shared_ptr<Request> request, Responder responder,
                    bool is_operator) {
   const std::string &vhost = request->capture(0), &name = request->capture(1);
-  const auto dry = std::ranges::find_if(
-      request->query, [](const auto& parameter) { return parameter.first.starts_with("dry"); });
-  const bool has_parameter = dry != request->query.end();
-  const bool dry_run = request->audit.is_dry_run |= has_parameter;
-  if (has_parameter && (dry->first != "dry_run" || dry->second != "true"))
+  const std::string* parameter = request->query_value("dry_run");
+  const bool dry_run = request->audit.is_dry_run |= parameter != nullptr;
+  if (parameter != nullptr && *parameter != "true")
     return responder.send(Response::bad_request("a dry run takes the parameter dry_run=true"));
   PolicyOperations& policies = *context.broker.policies;
   if (dry_run && !policies.find(vhost, name, is_operator))
