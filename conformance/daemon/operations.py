@@ -203,6 +203,8 @@ def drain(folder):
         until(refused, "new clients are refused")
         check(api(broker, "/api/health/checks/is-in-service")[0] == 503, "in service while it drains")
         check(api(broker, "/api/health/checks/ready-to-serve-clients")[0] == 503, "ready while it drains")
+        until(lambda: [one["level"] for one in broker.api("attention")["items"] if "is drained" in one["text"]]
+              == ["notice"], "the overview says so")
         check(api(broker, "/api/nodes")[1][0]["being_drained"] is True, "the node does not say so")
         channel.queue_declare("q", passive=True)   # who is there goes on
         polite.close()

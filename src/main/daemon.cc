@@ -398,6 +398,15 @@ std::string Daemon::listen() {
   std::vector<ListenerInfo> amqp, all;
   std::string error = listen_amqp(amqp);
   if (!error.empty()) return error;
+  NodeFacts facts;
+  facts.data_dir = settings_.data_dir;
+  facts.log_file = settings_.log_file;
+  facts.memory_limit_bytes = memory_.alarm_bytes;
+  facts.disk_free_min_bytes = settings_.disk_free_min_bytes;
+  facts.connections_max = connections_max();
+  facts.descriptors_limit_connections = connections_max() == budget_.amqp_connections &&
+                                        connections_max() != settings_.connections_max;
+  broker_->management().node->set_facts(std::move(facts));  // The first sample needs them.
   monitor_.reset(new monitor::Monitor{
       broker_->management(), monitor_settings(settings_, lead_ ? lead_->control : nullptr)});
   recorder_.emplace(*monitor_);
@@ -410,15 +419,6 @@ std::string Daemon::listen() {
     listeners_ = std::move(all);
   }
   announce_listeners();
-  NodeFacts facts;
-  facts.data_dir = settings_.data_dir;
-  facts.log_file = settings_.log_file;
-  facts.memory_limit_bytes = memory_.alarm_bytes;
-  facts.disk_free_min_bytes = settings_.disk_free_min_bytes;
-  facts.connections_max = connections_max();
-  facts.descriptors_limit_connections = connections_max() == budget_.amqp_connections &&
-                                        connections_max() != settings_.connections_max;
-  broker_->management().node->set_facts(std::move(facts));
   listener_->start();
   start_links();
   return {};

@@ -58,6 +58,14 @@ void find_alarms(const OverviewInfo& node, const TakeConcern& add) {
     alarm("read", "Some messages cannot be read: " + node.read_alarm +
                       ". They are kept, and the broker will try again.");
   }
+  // Only a drain closes the AMQP ports of a running broker. It is part of a planned restart.
+  const auto is_amqp = [](const ListenerInfo& one) { return one.protocol.starts_with("amqp"); };
+  if (!node.listeners.empty() && std::ranges::none_of(node.listeners, is_amqp)) {
+    add({.kind = ConcernKind::alarm,
+         .needs_action = false,
+         .text = "The broker is drained, and takes no new AMQP clients until it is restarted.",
+         .subject = "drain"});
+  }
   // Any other user could use an open login to become an administrator.
   if (!node.login_warning.empty())
     alarm("login", "The " + node.login_warning + ".", Audience::administrator);
