@@ -151,6 +151,21 @@ def test_a_drop_refuses_an_unclear_state_and_names_what_it_leaves(broker):
         assert "Mustermann" not in crm.records()
 
 
+def test_an_erasure_without_a_vhost_names_the_matches_in_others(broker):
+    with Crm(broker) as crm:
+        for vhost in "shop", "empty":
+            crm.run("add_vhost", vhost)
+        crm.run("-p", "shop", "declare_queue", "mail")
+        crm.run("-p", "shop", "publish", "mail", BODY)
+        crm.publish("mail")
+        out, error = crm.run("erase_messages", "--text", BODY, status=REFUSED)
+        contains(out, "erased 1 message")
+        contains(error, "also selects 1 message in vhost 'shop';")
+        crm.run("-p", "/", "erase_messages", "--text", BODY)
+        contains(crm.run("-p", "shop", "erase_messages", "--text", BODY)[0], "erased 1 message")
+        crm.run("erase_messages", "--text", BODY)
+
+
 def test_a_cause_that_others_share_stays_without_its_example(broker):
     with Crm(broker) as crm:
         crm.fail("mail", "no mailbox 471100")

@@ -33,13 +33,14 @@ PeerError ambiguous_states(const MessageFilter& filter,
     add_listed(counts, std::to_string(count) + " " + message_state_name(state));
     options += std::string(" --state ") + message_state_name(state);
   }
-  const std::string text =
-      std::string("nothing was changed: the state ") + (filter.any_state ? "any" : "dropped") +
-      " also selects messages that an action takes only if you name their state (" + counts + "); ";
+  const std::string text = std::string("nothing was changed: the state ") +
+                           (filter.any_state ? "any" : "dropped") + " would take more than " +
+                           (filter.any_state ? "waiting and dead" : "dropped") + " messages (" +
+                           counts + "). ";
   if (!filter.any_state)
-    return bad_request(text + "use" + options + " for both, or --state dropped_only");
-  return bad_request(text + "name each state that you mean, as in --state waiting --state dead" +
-                     options + ", or use erase_messages to erase a person's data in every state");
+    return bad_request(text + "Use" + options + " for both, or --state dropped_only");
+  return bad_request(text + "If you mean those too, use --state waiting --state dead" + options +
+                     ". To empty a queue, use purge_queue, and for a person's data erase_messages");
 }
 
 /// Counts the matches in each queue, and then takes them in one queue after the other.

@@ -3,6 +3,7 @@
 
 #include "ctl/failures/clusters.h"
 #include "ctl/failures/selection.h"
+#include "tarrymq/runtime/text.h"
 
 namespace ctl {
 namespace {
@@ -226,6 +227,27 @@ void act(Session& session, const std::string& vhost, const Action& action, const
   if (!o.dry_run) require_expected(action, o, matched);
 }
 
+/// The lists cover all vhosts unless one is named, so an erasure must not leave matches unsaid.
+void require_none_elsewhere(Session& session, const std::string& vhost, const ActionOptions& o) {
+  Json body = action_body(kEraseAction, o);
+  body["dry_run"] = true;
+  std::string places;
+  for (const Json& other : session.client().get("/api/vhosts", {{"columns", "name"}})) {
+    const std::string name = text_at(other, "name");
+    if (name == vhost) continue;
+    const Answer answer =
+        session.client().try_call("POST", path("messages", name, "erase"), json_line(body));
+    if (answer.status == 403 || answer.status == 404) continue;  // It is not the user's, or gone.
+    if (answer.status != 200) session.client().fail("POST", path("messages", name), answer);
+    const Json plan = answer.json();
+    if (const uint64_t count = sum_at(plan, "matched") + sum_at(plan, "left"))
+      tarry::add_listed(places, counted(count, "message") + " in vhost '" + cell(name) + "'");
+  }
+  if (!places.empty())
+    throw Failure{kExitRefused,
+                  "the filter also selects " + places + "; repeat the command there with --vhost"};
+}
+
 void add_retry_options(CLI::App& command, ActionOptions& o) {
   command
       .add_option_function<double>(
@@ -251,12 +273,14 @@ void add_retry_options(CLI::App& command, ActionOptions& o) {
 void add_action_commands(CommandTree& app, Session& session) {
   auto o = std::make_shared<ActionOptions>();
   const auto add = [&](const Action& action) {
-    CLI::App* command =
-        add_command_in_vhost(app, session, kFailureGroup, action.command, action.help,
-                             [o, action, &session](const std::string& vhost) {
-                               plain_ids(session, o->ids).get_to(o->ids);
-                               act(session, vhost, action, *o);
-                             });
+    CLI::App* command = add_command_in_vhost(
+        app, session, kFailureGroup, action.command, action.help,
+        [o, action, &app, &session](const std::string& vhost) {
+          plain_ids(session, o->ids).get_to(o->ids);
+          act(session, vhost, action, *o);
+          if (is(action, kEraseAction) && o->ids.empty() && app.count("--vhost") == 0)
+            require_none_elsewhere(session, vhost, *o);
+        });
     if (!command) return command;
     command->add_option("ids", o->ids, "Ids from list_messages, find or tail")->check(not_empty());
     if (!is(action, kEraseAction))
@@ -275,7 +299,11 @@ void add_action_commands(CommandTree& app, Session& session) {
         ->check(with_unit());
   }
   add(kDeadLetterAction);
-  add(kDropAction);
+  if (CLI::App* drop = add(kDropAction)) {
+    drop->get_option("--state")->description(
+        "Name each state to erase, instead of any; the default is waiting and dead. To erase all "
+        "that a queue holds, use purge_queue --erase");
+  }
   if (CLI::App* erase = add(kEraseAction))
     erase->get_option("--state")->description("Repeat it for several; the default is any");
 }
