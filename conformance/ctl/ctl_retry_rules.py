@@ -96,7 +96,7 @@ def migrate_waiting_accepts_a_queue_that_a_rule_covers(rig: Rig) -> None:
     rig.run("declare_queue", "wait.1h")
     rig.run("publish", "wait.1h", "m")
     source = ("--wait-queue", "wait.1h", "--from", rig.broker.url)
-    contains(rig.run("migrate_waiting", "shop.unique", *source, status=REFUSED)[1], "retry_rule_set")
+    contains(rig.run("migrate_waiting", "shop.unique", *source, status=REFUSED)[1], "with protect")
     check(rig.json("migrate_waiting", "shop.bare", *source) == {"moved": 1}, "the message was not moved")
 
 

@@ -159,7 +159,7 @@ def v4_its_proposals_work(s: Site) -> None:
     schedules = {queue["name"]: s.api("GET", f"queues/%2F/{quote(queue['name'])}/retry")["schedule"][:2]
                  for queue in s.api("GET", "queues") if queue.get("retry_enabled")}
     check(schedules == {odd: [30000, 30000], "ladder": [2000, 90000]}, f"{schedules}: {out}")
-    check(s.length(odd + ".dead") == 0, "the dead-letter queue")
+    check(s.length("failed-messages") == 0, "the dead-letter queue")
 
 
 def get(broker: Broker, queue: str, how: str = "ack_requeue_false") -> list[dict[str, Any]]:
@@ -261,7 +261,7 @@ def no_name_decides_whether_messages_wait(s: Site) -> None:
     check({s.length(queue) for queue in ("ends", "reports", "mail.retry.stuck")} == {1}, "lengths")
     check({s.length(queue) for queue in waiting} == {0}, "a timer has started anew")
     rules = [line.split()[2] for line in json.loads(s.command.log_end(1))["proposals"] if line[0] != "#"]
-    check(rules == ["retry.jobs", "retry.sync"], rules)
+    check(rules == ["'^jobs$'", "'^sync$'"], rules)
 
 
 def it_stops_before_a_difference_that_loses_messages(s: Site) -> None:

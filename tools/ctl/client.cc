@@ -227,6 +227,11 @@ Answer Client::try_call(const std::string& method, const std::string& path, cons
                              " names its " + target_.scheme + "_port.");
 }
 
+std::string Client::under_path() const {
+  if (target_.prefix.empty()) return "";
+  return " (under the path " + target_.prefix + " of " + target_.option + ")";
+}
+
 void Client::fail(const std::string& method, const std::string& path, const Answer& answer) const {
   const std::string reason = reason_in(answer);
   if (answer.status == 401 && !target_.cluster_secret.empty()) {
@@ -262,12 +267,7 @@ void Client::fail(const std::string& method, const std::string& path, const Answ
   if (answer.status == 403)
     throw Failure{kExitForbidden, "permission denied for user '" + target_.user + "': " + reason};
   if (answer.status == 404 && reason != "not found") throw Failure{kExitNotFound, reason};
-  if (answer.status == 404) {
-    const std::string under = target_.prefix.empty() ? ""
-                                                     : " (under the path " + target_.prefix +
-                                                           " of " + target_.option + ")";
-    throw Failure{kExitNotFound, missing_thing(path) + under};
-  }
+  if (answer.status == 404) throw Failure{kExitNotFound, missing_thing(path) + under_path()};
   if (answer.status == 405)
     throw Failure{kExitRefused, method + " " + path + ": this broker does not support the request"};
   throw Failure{kExitRefused, reason};

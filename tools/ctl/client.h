@@ -90,6 +90,8 @@ class Client {
   /// Sends this line, such as "Name: value", with the next call only.
   void add_header(std::string line) { next_header_ = std::move(line); }
   void on_progress(Progress progress) { progress_ = std::move(progress); }
+  /// Returns a remark for "not found" if the address has a path, which may be the cause, or "".
+  std::string under_path() const;
   /// Throws the Failure that describes an unsuccessful answer.
   [[noreturn]] void fail(const std::string& method, const std::string& path,
                          const Answer& answer) const;

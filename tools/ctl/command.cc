@@ -28,7 +28,7 @@ std::optional<std::string> given_vhost(const CLI::App& app) {
 std::optional<std::string> existing_vhost(const CLI::App& app, Session& session) {
   std::optional<std::string> vhost = given_vhost(app);
   if (vhost && session.several.empty() && !has_vhost(session.client(), *vhost))
-    throw Failure{kExitNotFound, "no vhost '" + *vhost + "'"};
+    throw Failure{kExitNotFound, "no vhost '" + *vhost + "'" + session.client().under_path()};
   return vhost;
 }
 
@@ -36,8 +36,10 @@ CLI::App* add_subcommand(CommandTree& app, const std::string& group, const std::
                          const std::string& help, const std::string& about_vhost,
                          std::function<void()> run) {
   if (!app.wants(name)) return nullptr;
-  CLI::App* command = app.add_subcommand(name, help);
-  command->group(group);
+  const std::string usual(usual_way(name));
+  CLI::App* command =
+      app.add_subcommand(name, usual.empty() ? help : help + "; the usual way is " + usual);
+  command->group(usual.empty() ? group : "Other ways to do the same");
   command->callback(std::move(run));
   command->footer(
       about_vhost +

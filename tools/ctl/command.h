@@ -238,6 +238,8 @@ void add_help_command(CommandTree& app);
 /// Returns the tasks that people search for with these words, each with the recommended command and
 /// its page of the manual, or "" if there is none. Empty words select all tasks.
 std::string describe_tasks(std::string_view words);
+/// Returns what the manual teaches for the task of this command, or "" if that is the command.
+std::string_view usual_way(std::string_view command);
 /// What --help prints. It fits a screen of 80 by 24.
 extern const char* const kFirstHelp;
 

@@ -156,9 +156,11 @@ void add_flow_commands(CommandTree& app, Session& session) {
     return command;
   };
 
-  add("flow", "Shows the flow settings of a queue with their sources, and why it holds messages",
-      show_flow);
-  CLI::App* set = add("flow_set", "Replaces the flow override of a queue", set_flow);
+  add("flow", "Shows why a queue holds messages back, and its flow settings", show_flow);
+  CLI::App* set = add("flow_set",
+                      "Overrides the flow arguments that a program has declared for a queue; for "
+                      "other queues, use protect",
+                      set_flow);
   if (set) {
     add_setting_options(*set, tarry::kFlowRows, o->body);
     add_example(*set, "  tarrymqctl flow_set orders --group-by header:tenant --group-rate 10/s");

@@ -80,8 +80,8 @@ void add_commands(ctl::CommandTree& app, ctl::Session& session) {
   ctl::add_action_commands(app, session);
   ctl::add_list_commands(app, session);
   ctl::add_queue_commands(app, session);
-  ctl::add_retry_commands(app, session);
   ctl::add_retry_rule_commands(app, session);
+  ctl::add_retry_commands(app, session);
   ctl::add_flow_commands(app, session);
   ctl::add_alert_commands(app, session);
   ctl::add_redrive_commands(app, session);

@@ -281,9 +281,8 @@ void migrate(Session& session, const std::string& vhost, MigrateOptions o) {
   const tarry::LinkUri from = read_source_uri(session, o.from);
   const Json queue = session.client().get(path("queues", vhost, o.into));
   if (at_path(queue, "retry_enabled") != true) {
-    throw Failure{kExitRefused, "queue '" + o.into +
-                                    "' has no retries; turn them on first with retry_set, "
-                                    "retry_rule_set or the argument x-delayed-retry-min"};
+    throw Failure{kExitRefused,
+                  "queue '" + o.into + "' has no retries; turn them on first with protect"};
   }
   if (!o.dry_run) session.confirm([&] { return migration_plan(vhost, o, from); });
   Source source(from);

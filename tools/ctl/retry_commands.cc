@@ -48,7 +48,7 @@ std::string retry_state(const Json& retry) {
   if (at_path(retry, "override.type") == "disabled") return "off by the override's type";
   if (at_path(retry, "declared.type") == "disabled")
     return "off, and retry rules skip the queue; only retry_set --min or --delays turns them on";
-  return "off; turn them on with protect, retry_set --min or retry_rule_set";
+  return "off; turn them on with protect";
 }
 
 /// Explains why the queue would drop a message at its limit, or returns "" if it would not.
@@ -63,6 +63,14 @@ void say_warnings(const Session& session, const Json& retry) {
   if (const std::string problem = text_at(retry, "dead_letter_problem");
       !problem.empty() && dead_letter_gap(retry).empty())
     session.warn("the queue holds back its dead letters, because " + problem);
+}
+
+/// Prints when a failing message comes back, and warns if nothing keeps it at the end.
+void print_attempts(const Json& retry) {
+  print_schedule(retry);
+  if (at_path(retry, "deliveries_max").is_null()) return;
+  const std::string gap = dead_letter_gap(retry);
+  if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
 }
 
 struct ScheduleOptions {
@@ -87,11 +95,7 @@ void show_retry(Session& session, const std::string& vhost, const ScheduleOption
             << (dormant ? " (without effect while retries are off)" : "") << "\n"
             << "effective: " << settings_text(at_path(retry, "effective")) << "\n"
             << "sources: " << settings_text(at_path(retry, "sources")) << "\n";
-  print_schedule(retry);
-  if (!at_path(retry, "deliveries_max").is_null()) {
-    const std::string gap = dead_letter_gap(retry);
-    if (!gap.empty()) std::cout << "the queue drops messages at the limit, because " << gap << "\n";
-  }
+  print_attempts(retry);
   show_so_far(session.client().get(path("queues", vhost, o.queue),
                                    {{"columns", "retry_stats,messages_waiting,trash_messages"}}));
   say_warnings(session, retry);
@@ -112,7 +116,17 @@ void show_settings(Session& session, const std::string& vhost, const ScheduleOpt
   for (const Json& one : answer.at("unused")) add(text_at(one, "setting"), one);
   if (rows.empty()) session.say("the queue has no settings");
   if (!rows.empty()) print_rows(rows, {"setting", "value", "source", "note"}, Format::table, true);
+  const Json retry =
+      session.quiet ? Json() : session.client().try_get(path("queues", vhost, o.queue) + "/retry");
+  if (has_retries(retry)) {
+    std::cout << "\n";
+    print_attempts(retry);
+  }
+  std::cout.flush();
   for (const Json& warning : answer.at("warnings")) session.warn(cell(warning));
+  const Json queue =
+      session.client().try_get(path("queues", vhost, o.queue), {{"columns", "argument_hints"}});
+  for (const Json& hint : at_path(queue, "argument_hints")) session.warn("the " + cell(hint));
 }
 
 void set_override(Session& session, const std::string& vhost, const ScheduleOptions& o) {
@@ -183,16 +197,16 @@ void add_schedules(CommandTree& app, Session& session) {
       "Shows the retry settings of a queue with their sources, its delays and its statistics",
       show_retry);
   CLI::App* set = commands.add("retry_set",
-                               "Overrides the retry settings of a queue for future rejections; "
-                               "--min or --delays turns retries on",
+                               "Overrides the retry arguments that a program has declared for a "
+                               "queue; for other queues, use protect",
                                set_override);
   CLI::App* clear = commands.add(
       "retry_clear",
       "Removes the override, so that only the queue's arguments and its retry rule apply",
       clear_override);
-  CLI::App* all = commands.add("queue_settings",
-                               "Shows every setting of a queue with its source, such as a policy",
-                               show_settings);
+  CLI::App* all =
+      commands.add("queue_settings",
+                   "Shows every setting of a queue with its source, and its delays", show_settings);
   for (CLI::App* command : without_nulls({show, set, clear, all}))
     add_required(*command, "queue", o->queue);
   if (set) {

@@ -89,7 +89,7 @@ void print_rule_totals(const Json& rule, bool dry_run) {
 void say_what_protect_adds(const Json& preview) {
   if (const uint64_t count = number_at(preview, "completed_by_protect"))
     std::cout << "that schedule lacks what protect adds for " << counted(count, "queue")
-              << ", such as its limit; tarrymqctl retry QUEUE shows the result\n";
+              << ", such as its limit; tarrymqctl queue_settings QUEUE shows the result\n";
 }
 
 void print_rule_dry_run(const Json& rule) {
@@ -239,6 +239,7 @@ void add_protect_command(const Commands<RuleOptions>& commands) {
   o.dead_letters.add_to(command);
   add_setting_options(command, tarry::kRetryRows, o.settings);
   add_setting_options(command, tarry::kFlowRows, o.settings);
+  command.get_option("--job-deadline")->description("The same as --deadline");
   add_example(command,
               "  tarrymqctl protect '^celery$' --framework celery\n"
               "  tarrymqctl protect '^orders' --delays 1s,1m,1h --deadline 10m\n"

@@ -21,6 +21,7 @@
 #include "tarrymq/runtime/printable.h"
 #include "tarrymq/runtime/text.h"
 #include "tarrymq/runtime/version.h"
+#include "tarrymq/storage/trash_id.h"
 
 namespace {
 
@@ -231,8 +232,9 @@ int run(const Wanted& wanted) {
   const std::string prefix = wanted.data_dir + "/queues/";
   for (const auto& [queue, listed] : *queues) {
     const uint64_t id = std::strtoull(queue.c_str(), nullptr, 16);
-    auto named = names.find(id);
-    const std::string name = named == names.end() ? "(no definition)" : named->second;
+    const auto named = names.find(tarry::owner_id(tarry::QueueId{id}).value);
+    const std::string name = (tarry::is_trash_id(tarry::QueueId{id}) ? "the trash of " : "") +
+                             (named == names.end() ? "(no definition)" : named->second);
     if (!wanted.queue.empty() && queue != wanted.queue &&
         !name.starts_with("'" + wanted.queue + "'"))
       continue;

@@ -88,7 +88,7 @@ class QueueRestoration : public std::enable_shared_from_this<QueueRestoration> {
     answer_(PeerError::precondition_failed(
         queue_named(old.declare.name, vhost_) +
         " no longer has due times, so its planned jobs would run at once; give it a "
-        "--job-due-by with flow_set first, or run: " +
+        "--job-due-by with protect first, or run: " +
         trash_move_remedy(vhost_, old.declare.name, TrashKind::discarded)));
   }
 

@@ -88,8 +88,10 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                   "acknowledgement ends it. The "
                   "broker cannot stop it, so workers also need a time limit or a liveness probe.");
   if (rule.protects && target)
-    out.push_back("What a TTL or a length limit removes does not go to '" + *target +
-                  "' unless it has failed.");
+    out.push_back(
+        "A message that expires or is pushed out without a failure goes to the trash, and not to "
+        "'" +
+        *target + "'.");
   out.emplace_back(flow.retry_rejected ? "A rejection without requeue is a failure too."
                                        : "A rejection without requeue is dead-lettered at once.");
   if (!flow.retry_rejected && !has_framework)

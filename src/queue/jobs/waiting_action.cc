@@ -146,8 +146,8 @@ bool WaitingAction::redelivered_ones_are_back() const {
 bool WaitingAction::start() {
   if (order_.act == WaitingAct::dead_letter && !queue_.has_dead_letter_exchange()) {
     outcome_.error = PeerError::precondition_failed(
-        queue_.label(" has no dead-letter exchange; use tarrymqctl retry_set --dead-letter-queue "
-                     "or x-dead-letter-exchange, or erase the messages"));
+        queue_.label(" has no dead-letter exchange; give it a dead-letter queue with "
+                     "tarrymqctl protect, or erase the messages"));
     return false;
   }
   state_ = State::first_barrier;

@@ -24,6 +24,7 @@ Usage: tarrymqctl [--uri http://USER:PASSWORD@HOST:15672] [-p VHOST] COMMAND ...
   pause_queue     Stops the deliveries of a queue
   resume_queue    Starts them again
   protect         Gives queues retries, a circuit breaker and dead-lettering
+  queue_settings  Shows the settings that apply to a queue, and their sources
   timeline        Shows what has happened, and who changed what
 
 tarrymqctl COMMAND --help  shows the arguments of a command.
@@ -31,6 +32,23 @@ tarrymqctl help WORD       finds tasks and commands, such as backoff, dlq,
                            poison, restore or user; "tasks" lists all tasks.
 tarrymqctl help            lists all commands, options and exit statuses.
 )";
+
+std::string_view usual_way(std::string_view command) {
+  static constexpr std::pair<std::string_view, std::string_view> kOtherWays[] = {
+      {"list_delayed", "list_messages"},
+      {"delayed_show", "show_message"},
+      {"delayed_redeliver", "retry_messages"},
+      {"delayed_dead_letter", "dead_letter_messages"},
+      {"delayed_drop", "drop_messages"},
+      {"purge_group", "drop_messages --group"},
+      {"retry", "queue_settings"},
+      {"retry_rule", "list_retry_rules"},
+      {"retry_rule_set", "protect"},
+      {"retry_preview", "protect --dry-run"}};
+  for (const auto& [other, usual] : kOtherWays)
+    if (other == command) return usual;
+  return {};
+}
 
 namespace {
 

@@ -130,13 +130,9 @@ std::vector<std::string> RetryProposals::commands() const {
     std::string steps;
     for (const uint64_t ms : steps_ms)
       tarry::add_listed(steps, tarry::stored_duration_text(ms), ",");
-    std::string command = "tarrymqctl retry_rule_set " + shell_word("retry." + name) + " " +
-                          shell_word("^" + literal_pattern(name) + "$");
+    std::string command = "tarrymqctl protect " + shell_word("^" + literal_pattern(name) + "$");
     command += steps_ms.size() > 1 ? " --delays " + steps : " --min " + steps + " --multiplier 1";
-    if (!setting_of(queues_.at(place), "dead-letter-exchange").is_string()) {
-      if (at_path(queues_.at(place), "dead_letter_queue").is_null())
-        command += " " + shell_word("--dead-letter-queue=" + name + ".dead");
-    } else {
+    if (setting_of(queues_.at(place), "dead-letter-exchange").is_string()) {
       for (const std::string& next : targets(queues_.at(place))) {
         if (!wait_queues.contains({vhost, next})) continue;
         commands.push_back("# " + shell_word(name) + " dead-letters into " + shell_word(next) +
