@@ -1,4 +1,4 @@
-"""Tries the five sets of queue arguments in docs/reference/flow.md on ordinary workers. doc_examples.py runs it."""
+"""Tries five sets of queue arguments on ordinary workers. doc_examples.py has them, and runs it."""
 import ast
 import os
 import random

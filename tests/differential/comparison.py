@@ -92,6 +92,6 @@ def test_only_a_second_crash_keeps_a_program_from_going_on(crashes, verdict):
 
 
 def test_the_manual_lists_each_known_difference():
-    page = Path(ROOT, "docs/reference/compatibility.md").read_text()
-    section = page.partition("### Corner cases of queues\n")[2].partition("\n#")[0]
+    page = Path(ROOT, "docs/internals/comparison.md").read_text()
+    section = page.partition("### The differences in full\n")[2].partition("\n#")[0]
     assert re.findall(r"^\| `([a-z-]+)` \|", section, re.M) == [known.name for known in KNOWN]
