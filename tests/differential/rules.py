@@ -1,5 +1,7 @@
 """Recognises the known differences. The table in known.py says which function belongs to which, and how it is used.
 
+What a rule may allow is in the row of its entry in docs/internals/comparison.md, "The differences in full".
+
 Keep each rule narrow, because it hides every fault that looks the same. Where TarryMQ may keep or deliver more than
 RabbitMQ, the rule checks that it has not lost anything instead.
 """
@@ -285,7 +287,10 @@ def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
 
 
 def is_expired_before_requeue(now: Situation, queue: str) -> bool:
-    """RabbitMQ's quorum queue may keep a message with a TTL of 0 until a requeue of its commit has made room."""
+    """RabbitMQ's quorum queue may keep a message with a TTL of 0 until a requeue of its commit has made room.
+
+    In TarryMQ, a requeue makes none for those publishes (retry-spec 53).
+    """
     requeued = sum(one.queue == queue for one in now.ours.effects.requeued)
     return now.is_quorum(queue) and now.may_expire(queue) and queue in now.publish_targets() and (
         -requeued <= now.lead(queue) < 0)

@@ -247,7 +247,8 @@ class Outage:
     def check_level(self, name: str, slack: float) -> None:
         """What grows with the failures is twice as large in the second half of the day as in its second quarter.
 
-        It compares medians, because a peak depends on how far the background work lags behind.
+        It compares medians, because a peak depends on how far the background work lags behind (crash-safety.md, "Work
+        that outlasts its answer").
         """
         first, second = (statistics.median(value for round_, value in self.samples[name] if end // 2 < round_ <= end)
                          for end in (ROUNDS // 2, ROUNDS))

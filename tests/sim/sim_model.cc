@@ -64,7 +64,8 @@ void Model::published(const Publish& publish, uint64_t now_ms, bool open) {
   }
 }
 
-/// A commit may take several turns, and routes each message by the bindings of its turn.
+/// A commit may take several turns, and routes each message by the bindings of its turn
+/// (protocol-decisions.md, "Publishing and consuming").
 void Model::binding(size_t queue, Binding is) {
   bindings_[queue] = is;
   if (is != Binding::changing) return;

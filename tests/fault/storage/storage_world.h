@@ -320,7 +320,7 @@ class StorageWorld {
       logs_[i]->take();
       turn();
     }
-    // A damaged record counts until it is read.
+    // A damaged record counts until it is read (crash-safety.md, "Work that outlasts its answer").
     EXPECT_EQ(found.fresh.size(), needs_repair ? std::min(found.fresh.size(), count) : count);
     EXPECT_EQ(seen_bytes, needs_repair ? std::min(seen_bytes, bytes) : bytes);
     return found;

@@ -151,7 +151,8 @@ void expect_promises_kept(MachineDisk& disk, Machine::Shards shards, MachineLimi
     const Bodies bodies = bodies_of(messages);
     const std::set<std::string> distinct(bodies.begin(), bodies.end());
     EXPECT_EQ(distinct.size(), bodies.size());
-    // A hole in a file that no mark covers yet looks like damage, after which the offsets jump.
+    // A hole in a file that no mark covers yet looks like damage, after which the offsets jump
+    // (crash-safety.md, "Streams").
     EXPECT_TRUE(messages.rbegin()->first < 100 ||
                 (limits.small_segments && way == Survives::last_writes));
     const uint64_t first = stream == "short" ? messages.begin()->first : 0;

@@ -188,7 +188,8 @@ void Ledger::discarding(size_t queue) {
 }
 
 void Ledger::restoring(size_t queue) {
-  // Nothing tells which copies a feed or a replay had made before the purge.
+  // What comes back is a new arrival (flow-spec 41), and nothing tells which copies a feed or a
+  // replay had made before the purge.
   for (auto& [id, copy] : copies_) copy.may_be_late |= id.first == queue;
 }
 

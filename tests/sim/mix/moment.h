@@ -5,7 +5,8 @@
 namespace tarry::sim::mix {
 
 /// A settlement reaches its queue, and a delivery its connection, within so many rounds.
-/// No round ends while a connection moves to another shard.
+/// No round ends while a connection moves to another shard, because both wait for that
+/// (protocol-decisions.md, "When a request is answered").
 inline constexpr uint64_t kRoundsUnderWay = 4;
 
 /// When a client has done or seen something. Every shard has a turn in each round, and each start

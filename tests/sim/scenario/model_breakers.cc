@@ -98,7 +98,7 @@ void Model::note_probe(Copy& copy, int slot) {
   const int queue = copy.queue;
   Gate& own = gate(queue, slot);
   int& turns = copy.turns[slot == kWhole];
-  // After a start, a message may be both new and redelivered.
+  // After a start, a message may be both new and redelivered (flow-spec 7).
   const bool other_is_new = std::ranges::any_of(copies_, [&](const Copy& c) {
     return &c != &copy && is_member(c, queue, slot) && c.place == Place::ready && is_new(c);
   });

@@ -37,7 +37,7 @@ Leave rate_leave(const Gate& gate, int at) {
   return ahead + kRateSlackMs >= gate.earliest ? Leave::allowed : Leave::held;
 }
 
-/// A redrive that reads a message finds out that it was delivered before the restart.
+/// A redrive that reads a message finds out that it was delivered before the restart (flow-spec 7).
 bool is_found_old(const Copy& copy) { return copy.redelivered && copy.passed; }
 
 }  // namespace
@@ -155,7 +155,7 @@ Leave Model::probe_leave(int queue, int slot, int at) const {
   const bool soon =
       (has_new && own.probe_was_old) || (has_newcomer && (!has_new || grouped(queue)));
   if (own.probe_out || !soon || at < own.probed + kFirstProbeMs) return Leave::held;
-  // The group of that message may be held.
+  // The group of that message may be held, so it need not supply the probe (flow-spec 23).
   const bool is_unsure = grouped(queue) || (has_new && own.probe_was_old == kPerhaps);
   return is_unsure ? Leave::allowed : Leave::owed;
 }
@@ -408,7 +408,8 @@ void Model::update_gates(int queue, bool round_ends) {
       continue;
     }
     const Offers next = group_offers(queue, group, now(), Asked::line);
-    // Messages that came in one round may be in any order, which leaves the line open too.
+    // Messages that came in one round may be in any order, and the first of them decides the line
+    // (flow-spec 7 and 11).
     const auto news = std::ranges::count_if(next, [&](Offer o) { return is_new(copies_[o.copy]); });
     int line = kUnset;
     if (!next.empty() && (news == 0 || news == std::ssize(next)))
@@ -460,7 +461,7 @@ void Model::give_up(Copy& copy, int reason) {
       (is_under_way(Action::set_flow, copy.queue) ||
        (reason == kDeliveryLimit && copy.period != 0) ||
        (key_of(copy) == 0 && is_removal_under_way(copy.queue)))) {
-    // It counts as waiting for the moment in which the broker reads its key from the disk.
+    // It counts as waiting while the broker reads its key from the disk (flow-spec 13).
     copy.due = kNever;
     copy.reason = reason;
     return;

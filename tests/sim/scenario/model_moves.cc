@@ -100,7 +100,7 @@ bool Model::some_target_takes(const Copy& copy) const {
   const int targets = targets_of(copy);
   for (int queue = 0; queue < kQueues; ++queue) {
     if ((targets >> queue & 1) == 0) continue;
-    // Behind an open breaker, a consumer's room need not help a full queue.
+    // Behind an open breaker, a consumer's room need not help a full queue (retry-spec 53).
     const bool is_held_back = may_refuse(queue, copy) && flow_gauges(queue).breaker != 0;
     if ((may_accept(queue, copy) && !is_held_back) || passes_on(queue)) return true;
   }
@@ -129,7 +129,7 @@ bool Model::route(int index, int inferred_reason) {
 }
 
 /// A try that fails leaves no trace, so the model makes only those that a queue accepts or passes
-/// on. A queue that may do either gets the choice as any other target does.
+/// on. A queue that may do either gets the choice as any other target does (retry-spec 53).
 bool Model::retry_held(int index, int queue) {
   route(index, 0);
   const Copy& copy = copies_[index];

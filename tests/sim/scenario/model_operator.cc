@@ -28,7 +28,8 @@ bool Model::operate(int number) {
 
   const int order = catalog_->steps.add(step);
   if (step.has(Option::dry_run)) {
-    // The scan counts neither a message that comes meanwhile nor the one that it pushes out.
+    // The scan counts neither a message that comes meanwhile nor the one that it pushes out
+    // (retry-spec 38).
     const Counters& all = round().counters[step.queue];
     const int pushed_out = all.dropped[kMaxLength] + all.dead_lettered[kMaxLength];
     int matched = find_for_redrive(step.queue, order).matched;

@@ -48,8 +48,9 @@ void Model::offer_queue(int queue, Events& events) const {
       events.push_back({&Model::act_on, i});
     if (copy.place == Place::waiting && copy.due == kNever) {
       events.push_back({&Model::die, i, copy.reason});
+      // A maximum age may have been set while the record was read (retry-spec 36).
       if (copy.reason == kExpired && is_too_old(copy) && !round().starts_broker)
-        events.push_back({&Model::die, i, kMaxAge});  // It was set while the record was read.
+        events.push_back({&Model::die, i, kMaxAge});
     } else if ((copy.place == Place::ready || copy.place == Place::waiting) &&
                expiry(copy) <= now()) {
       events.push_back({&Model::die, i, kExpired});
@@ -59,7 +60,8 @@ void Model::offer_queue(int queue, Events& events) const {
   const bool delivers =
       offer_deliveries(queue, now(), events) &&
       !(grouped(queue) && (gate(queue, kWhole).sorting || now() < gate(queue, kWhole).syncs_until));
-  // The limit ends all messages at once, even if the first that ends lets another be a probe.
+  // The limit ends its whole excess at once, even if the first message that ends lets another be a
+  // probe (flow-spec 39).
   const bool trims = had_flow(queue) && gate(queue, kWhole).trimmed;
   if ((!delivers || trims) && !rejects_when_full(queue) && exceeds_limit(queue)) {
     for (int copy : victims(queue)) events.push_back({&Model::die, copy, kMaxLength});
@@ -249,7 +251,9 @@ bool Model::deliver(int index, int consumer_index) {
       });
   if (!ends && !round().crashes())
     return contradicts([&] { return "a delivery to consumer " + std::to_string(consumer.id); });
-  if (round().ending) {  // The broker may stop before the queue learns that it has not gone out.
+  // The broker may stop before the queue learns that it has not gone out (crash-safety.md, "Writes
+  // that nobody waits for").
+  if (round().ending) {
     const int redelivered = std::exchange(copy.redelivered, 1);
     allow_version(copy.lineage, true);
     copy.redelivered = redelivered;
@@ -327,7 +331,7 @@ void Model::settle(Copy& copy) {
   copy.period = delay;
   if (const bool expired = expiry(copy) <= now();
       is_too_old(copy) || expired || is_retry_change_under_way()) {
-    // It counts as waiting for the moment in which the broker reads its age from the disk.
+    // It counts as waiting while the broker reads its age from the disk (retry-spec 36).
     copy.due = kNever;
     copy.reason = expired && !is_too_old(copy) ? kExpired : kMaxAge;
     return;
@@ -387,7 +391,7 @@ bool Model::come_due(int index, int) {
 
 bool Model::die(int copy, int reason) {
   copies_[copy].request = kUnset;
-  // The limit or the maximum age may have changed while the record was read.
+  // The limit or the maximum age may have changed while the record was read (retry-spec 36).
   if (Copy& read = copies_[copy]; reason == kDeliveryLimit && read.due == kNever &&
                                   read.period != 0 &&
                                   read.counter <= setting(read.queue, Option::limit)) {
@@ -433,6 +437,7 @@ bool Model::remove_queue(int queue, int) {
       allow_version(copy.lineage);
       copy.queue = queue;
     }
+    // A return whose record is being read dies or halts first (retry-spec 36 and flow-spec 13).
     if (is_in(copy, queue, Place::waiting) && copy.due == kNever) {
       copy.reason == kExpired ? kill(copy, kExpired) : give_up(copy, copy.reason);
       if (copy.place == Place::waiting && expiry(copy) <= now()) kill(copy, kExpired);

@@ -345,7 +345,6 @@ bool Model::unbind(int number) {
   return answer(number, "ok");
 }
 
-/// See retry-spec 22.
 bool Model::is_under_way(Action action, int queue) const {
   for (int number = 0; number < std::ssize(progress_); ++number) {
     const Step& step = request(number).step;
@@ -355,10 +354,13 @@ bool Model::is_under_way(Action action, int queue) const {
   return false;
 }
 
+/// See retry-spec 22.
 bool Model::purge_or_remove(int number) {
   const Step& step = request(number).step;
   const int queue = step.queue;
   const bool remove = step.action == Action::remove;
+  // A deletion succeeds if its queue expires or is deleted meanwhile (protocol-decisions.md, "When
+  // a request is answered").
   const bool existed = round_ > 0 && catalog_->history.rounds[round_ - 1].gauges[queue].exists;
   const bool raced = (existed || round().requests.size() > 1) && request(number).answer == ok(0);
   if (remove && !exists(queue) && (step.actor != kOperator || raced)) return answer(number, ok(0));

@@ -14,7 +14,8 @@ class CrashLoop : public FlowWorld, public ::testing::WithParamInterface<int> {
  protected:
   static constexpr int kJobs = 40;
   static constexpr int64_t kHourMs = 3'600'000;
-  /// Two make suspects, five halve the 32 of a full prefetch, and eleven take a wait to an hour.
+  /// Two make suspects, five halve the 32 of a full prefetch, and eleven take a wait to an hour
+  /// (flow-spec 28 and 29).
   static constexpr uint32_t kFreeCrashesMax = 2 + 5 + 11;
 
   struct Worker {
