@@ -132,9 +132,13 @@ class Player {
   void await(const std::function<bool()>& answered) {
     if (run_until(answered)) return;
     // A timer wakes a publisher that has waited for the disk, but no time passes in a round.
+    // Without a timer that is about to fire, the publisher would hang in a real broker too.
     for (size_t i = 0; i < scenario_.shards; ++i) {
-      machine_->shard(i).post(
-          [&gate = machine_->broker().queue_shard(i).impl().gate] { gate.taken(0); });
+      Shard& shard = machine_->shard(i);
+      shard.post([&shard, &gate = machine_->broker().queue_shard(i).impl().gate] {
+        const auto due = shard.timers().next_due();
+        if (due && due->ns <= shard.steady_now().plus_ms(2).ns) gate.taken(0);
+      });
     }
     if (!run_until(answered)) throw std::runtime_error("a request is never answered");
   }
