@@ -390,7 +390,7 @@ bool Model::begin_next_round() {
   for (Consumer& consumer : consumers_) consumer.delivered = 0;
   for (Queue& queue : queues_) {
     queue.counters = {};
-    queue.publishes = 0;
+    queue.publishes = queue.deleted = 0;
     if (round().starts_broker) queue.last_use = queue.redrive_next = now();
   }
   for (Copy& copy : copies_) copy.request = kUnset;

@@ -104,6 +104,7 @@ class Model {
   bool close(int number);
   bool consume(int number);
   bool cancel(int number);
+  bool meets_deleted(int number) const;
   bool declare(int number);
   bool unbind(int number);
   bool is_under_way(Action action, int queue) const;

@@ -385,6 +385,7 @@ void Model::update_gates(int queue, bool round_ends) {
     }
   }
   whole.reorders |= source != kUnset;
+  if (whole.trimmed && !exceeds_limit(queue)) whole.trimmed = 0;
   whole.isolates = flow_setting(queue, isolate) > 0;
   for (Copy& copy : copies_) {
     if (copy.queue == queue && !whole.isolates) copy.row = {};

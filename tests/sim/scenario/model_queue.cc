@@ -447,11 +447,12 @@ bool Model::remove_queue(int queue, int) {
     copy.found_full |= copy.trip == Trip::release && (copy.targets >> queue & 1) != 0;
     copy.targets &= ~(1 << queue);
   }
-  const int policy = definition(queue).policy;
+  const int policy = definition(queue).policy, declaration = definition(queue).declaration;
   for (int slot = 0; slot <= kWhole && !gates_.empty(); ++slot) gate(queue, slot) = {};
   queues_[queue] = {};
   queues_[queue].definition.queue = queue;
   queues_[queue].definition.policy = policy;
+  queues_[queue].deleted = declaration;
   std::erase_if(consumers_, [&](const Consumer& consumer) { return consumer.queue == queue; });
   for (Progress& progress : progress_) progress.lost_queue |= progress.queues >> queue & 1;
   return true;

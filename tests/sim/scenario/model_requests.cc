@@ -296,16 +296,26 @@ bool Model::cancel(int number) {
   return answer(number, "ok");
 }
 
+/// Until its deletion is answered, a queue may refuse a declaration with other arguments
+/// (protocol-decisions.md, "When a request is answered").
+bool Model::meets_deleted(int number) const {
+  const Request& sent = request(number);
+  const int deleted = queues_[sent.step.queue].deleted;
+  if (deleted == 0 || same_declaration(sent.step, catalog_->steps[deleted])) return false;
+  for (int other = 0; other < std::ssize(progress_); ++other) {
+    const Step& step = request(other).step;
+    if (step.action == Action::remove && step.queue == sent.step.queue &&
+        (sent.after >> other & 1) == 0)
+      return true;
+  }
+  return false;
+}
+
 bool Model::declare(int number) {
   const Step& step = request(number).step;
   Queue& queue = queues_[step.queue];
   const bool active = step.action == Action::declare;
-  // The name of a deleted queue stays taken for a moment after its clients have lost it.
-  const auto removes_it = [&](const Request& other) {
-    return other.step.action == Action::remove && other.step.queue == step.queue;
-  };
-  if (active && !exists(step.queue) && request(number).answer == "406" &&
-      std::ranges::any_of(round().requests, removes_it))
+  if (active && !exists(step.queue) && request(number).answer == "406" && meets_deleted(number))
     return answer(number, "406");
   if (active && !exists(step.queue)) {
     if (lacks_min(step)) return answer(number, "406");

@@ -115,7 +115,8 @@ struct Queue {
   int companion_removed = 0;
   int redrive_left = 0, redrive_next = 0, redrive_may_end = 0;
   int redrive_refusers = 0;  // a bit for each queue that has refused a message of the redrive
-  int publishes = 0;  // in this round
+  int publishes = 0;         // in this round
+  int deleted = 0;           // the declaration of the queue that has ended in this round
   Counters counters;
 };
 
@@ -173,7 +174,7 @@ struct Gate {
   int counted = 0;      // the queue counts deliveries
   int reorders = 0;     // it has had groups, so its due retries may be in any order
   int syncs_again = 0;  // a group may need a second sync in this round, and a get waits for one
-  int trimmed = 0;      // its length limit has ended a message in this round
+  int trimmed = 0;      // its length limit has begun to end an excess
   int sorting = 0;      // deliveries may have had to wait in this round
 };
 
