@@ -5,6 +5,7 @@ What a rule may allow is in the row of its entry in docs/internals/comparison.md
 Keep each rule narrow, because it hides every fault that looks the same. Where TarryMQ may keep or deliver more than
 RabbitMQ, the rule checks that it has not lost anything instead.
 """
+import collections
 import operator
 from typing import Iterable
 
@@ -192,9 +193,14 @@ def targets_of_mixed_rejections(now: Situation) -> Iterable[str]:
 # -- Rules that explain a mismatch
 
 
-def is_commit_to_deleted_queue(now: Situation, mismatch: Mismatch) -> bool:
-    """An error has closed the channel of an auto-delete queue's last consumer, which no rule can foresee."""
-    return isinstance(now.step, steps.Commit) and "answer lost" in mismatch.symptoms() and any(
+def is_commit_to_deleted_queue(now: Situation, _: Mismatch) -> bool:
+    """An error has closed the channel of an auto-delete queue's last consumer, which no rule can foresee.
+
+    Only RabbitMQ may then close the connection.
+    """
+    ours, theirs = (any("lost" in event for source, events in player.seen.items() if source.kind == "answer"
+                        for event in events) for player in (now.ours, now.theirs))
+    return isinstance(now.step, steps.Commit) and now.theirs.is_rabbitmq and theirs and not ours and any(
         now.is_auto_delete(queue) and queue not in now.ours.queues for queue in now.publish_targets())
 
 
@@ -219,6 +225,7 @@ def is_turn_lost_under_channel_prefetch(now: Situation, mismatch: Mismatch) -> b
         differing = [channel.consumers[one.name] for one in mismatch.sources() if one.name in channel.consumers]
         if 0 < channel.shared_prefetch <= len(channel.unsettled()) and any(
                 high.no_ack and high.queue == low.queue and high.priority > low.priority
+                and (now.gain(high.queue) >= 0 or now.may_drop(high.queue))
                 for high in differing for low in differing):
             return True
     return any(now.ours.channels.get(consumer.channel, Channel()).shared_prefetch
@@ -370,11 +377,30 @@ def is_resumed_after_successor(now: Situation, mismatch: Mismatch) -> bool:
 
 
 def is_other_reason(now: Situation, mismatch: Mismatch) -> bool:
-    """The same letters come, and only their reasons differ."""
-    fields = {name for source in mismatch.sources() for name in mismatch.fields(source)}
-    return fields <= {"x-death", "x-first-death-reason", "x-last-death-reason"} and any(
-        now.overflow(queue) == "drop-head" and ("x-message-ttl" in now.arguments(queue) or now.expiring)
-        for queue in QUEUES)
+    """The same letters come, and only `expired` and `maxlen` are swapped, for a queue in which both can apply."""
+    open_queues = {queue for queue in QUEUES if now.overflow(queue) == "drop-head"
+                   and ("x-message-ttl" in now.arguments(queue) or now.expiring)}
+
+    def either(queue: str, reason: str) -> tuple[str, str]:
+        return queue, "expired" if reason == "maxlen" and queue in open_queues else reason
+
+    def without_choice(event: Table) -> Table:
+        """Deaths of one queue and reason share an entry, so only their sums can be compared."""
+        deaths: collections.Counter[tuple[str, str]] = collections.Counter()
+        for death in event.get("x-death", []):
+            deaths[either(death["queue"], death["reason"])] += death["count"]
+        reasons = {f"x-{end}-death-reason": either(event[f"x-{end}-death-queue"], event[f"x-{end}-death-reason"])
+                   for end in ("first", "last") if f"x-{end}-death-reason" in event}
+        return event | reasons | {"x-death": deaths}
+
+    def reasons_of(event: Table) -> list[object]:
+        return [event.get("x-first-death-reason"), event.get("x-last-death-reason"),
+                *((death["queue"], death["reason"], death["count"]) for death in event.get("x-death", []))]
+
+    views = [mismatch.events(source) for source in mismatch.sources()]
+    return all(len(first) == len(second) for first, second in views) and all(
+        reasons_of(one) != reasons_of(other) and without_choice(one) == without_choice(other)
+        for first, second in views for one, other in zip(first, second) if one != other)
 
 
 def is_unlimited_without_acks(now: Situation, mismatch: Mismatch) -> bool:
