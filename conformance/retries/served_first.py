@@ -124,9 +124,15 @@ def test_the_limit_acts_when_the_channel_is_full(port, arguments, left):
 def test_the_limit_acts_when_the_client_does_not_read(port):
     client = declared(port, {"x-max-length": 2})
     reader = consumer(port, QUEUES[:1], 1000, no_ack=True)
-    assert burst(port, QUEUES[0], numbered(400, 100_000)) == []
+    sent = numbered(400, 100_000)
+    assert burst(port, QUEUES[0], sent) == []
     # The kernel may still take more for the reader after the limit has acted, but never all 40 MB.
     until(lambda: client.depth(1, QUEUES[0]) <= 2, lambda: f"the queue keeps {client.depth(1, QUEUES[0])} messages")
+    # The limit drops only the oldest (retry-spec 25), so the reader still gets the two newest.
+    got: list[int] = []
+    while len(sent) - 1 not in got:
+        got += map(int, bodies(reader, 1))
+    assert got == sorted(set(got)) and got[-2] == len(sent) - 2 and len(got) < len(sent)
     reader.close()
 
 
@@ -165,6 +171,21 @@ def test_a_commit_makes_room_for_one_message_with_an_expiration_of_zero(port, ac
         assert worker.next(Delivery).body == b"second"
         burst(port, queue, [b"third"])
         assert client.depth(1, queue) == 1
+
+
+@pytest.mark.parametrize("arguments", [{"x-delivery-limit": 0}, {"x-delayed-retry-min": 3_600_000}], ids=str)
+def test_a_requeue_makes_no_room_for_the_publishes_of_its_commit(port, arguments):
+    client = declared(port, arguments | {"x-max-length": 1})
+    for queue in QUEUES:
+        worker = consumer(port, [queue], 1)
+        worker.call(1, 90, 10, b"", (90, 11))
+        burst(port, queue, [b"first"])
+        worker.nack(1, worker.next(Delivery).tag)
+        for body in numbered(2):
+            worker.publish(1, "", queue, body)
+        worker.call(1, 90, 20, b"", (90, 21))
+        assert worker.next(Delivery).body == b"1"
+        assert client.depth(1, queue) == 0
 
 
 def test_messages_that_expire_at_once_fill_no_queue(port):
