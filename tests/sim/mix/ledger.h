@@ -202,6 +202,7 @@ class Ledger {
   bool any_setting(size_t queue, const Period& period, Test test) const;
   IdPlan sure_setting(size_t queue, const Period& period) const;
   bool precedes(const Request& a, const Request& b) const;
+  bool may_have_met_policy(const Copy& copy) const;
   bool may_have_died(const Copy& copy) const;
   Moment redriven_until(const Copy& copy) const;
   /// A transient message comes back from the trash as a persistent one.

@@ -44,12 +44,19 @@ bool Ledger::precedes(const Request& a, const Request& b) const {
          (in_line && a.way == b.way && a.client == b.client && a.period.from < b.period.from);
 }
 
+/// A policy's TTL or length limit may end a message before a request reaches it (job-spec 24), but
+/// not one that was sent after the policy was lifted (retry-spec 26).
+bool Ledger::may_have_met_policy(const Copy& copy) const {
+  const QueuePlan& queue = plan_.queues[copy.arrival.queue];
+  return queue.has_had_policy && copy.arrival.period.from.ms <= queue.policy_lifted_ms;
+}
+
 bool Ledger::may_have_died(const Copy& copy) const {
   constexpr uint64_t kDefaultLimit = 20;
   const size_t index = copy.arrival.queue;
   const QueuePlan& queue = plan_.queues[index];
   return copy.rejected || doubts_.contains({Doubt::deaths, index, std::nullopt}) ||
-         queue.has_had_policy ||
+         may_have_met_policy(copy) ||
          (queue.ttl_ms > 0 && copy.arrival.period.from.ms + queue.ttl_ms <= now_ms()) ||
          (queue.max_length > 0 && queue.overflow != "reject-publish") ||
          copy.attempts + departures_[index] - copy.departures_before >=

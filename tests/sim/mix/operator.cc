@@ -111,6 +111,7 @@ void Operator::put_policy(size_t queue, FieldTable definition) {
   QueuePlan& plan = scene_.plan.queues[queue];
   plan.has_policy = !definition.entries.empty();
   plan.has_had_policy = true;
+  plan.policy_lifted_ms = UINT64_MAX;
   const std::string what = "sets the policy " + describe_arguments(definition);
   // A policy that limits nothing stands for none, and can be set again after a crash.
   if (!plan.has_policy) definition.set("max-length", FieldValue::int64(INT32_MAX));
@@ -120,7 +121,13 @@ void Operator::put_policy(size_t queue, FieldTable definition) {
   policy.pattern = "^" + plan.name + "$";
   policy.apply_to = "queues";
   policy.definition = std::move(definition);
-  change(queue, what, [this, policy] { management_->policies->put(policy, false, answer()); });
+  const auto stored = [this, &plan](const auto&) {
+    change_ = nullptr;
+    if (!plan.has_policy) plan.policy_lifted_ms = scene_.ledger.now_ms();
+  };
+  change(queue, what, [this, policy, stored] {
+    management_->policies->put(policy, false, answer(false, stored));
+  });
 }
 
 void Operator::remove(size_t queue) {

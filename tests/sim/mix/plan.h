@@ -104,6 +104,7 @@ struct QueuePlan {
 
   bool has_exchange = true;  // Without one, all that it removes is in its trash.
   bool has_had_policy = false, has_policy = false;
+  uint64_t policy_lifted_ms = UINT64_MAX;  // when the end of the latest policy was answered
 
   bool keeps_jobs() const { return delay_ms > 0 || has_due_by || ids.source != IdSource::none; }
   bool removes_by_itself() const { return ttl_ms > 0 || max_length > 0 || has_had_policy; }
