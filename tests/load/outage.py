@@ -244,17 +244,20 @@ class Outage:
         self.drain("work", bytearray(n % 10 != 0 for n in range(MESSAGES)), self.alive, lambda _: ROUNDS)
         self.drain("full", bytearray([1]) * 2 * BLOCKED, BLOCKED, lambda number: 0 if number < BLOCKED else None)
 
-    def check_level(self, name: str, slack: float) -> None:
+    def check_level(self, name: str, slack: float, by_peaks: bool = False) -> None:
         """What grows with the failures is twice as large in the second half of the day as in its second quarter.
 
-        It compares medians, because a peak depends on how far the background work lags behind (crash-safety.md, "Work
-        that outlasts its answer").
+        The disk and the start need medians, because their peaks depend on how far the background work lags behind
+        (crash-safety.md, "Work that outlasts its answer").
         """
         first, second = (statistics.median(value for round_, value in self.samples[name] if end // 2 < round_ <= end)
                          for end in (ROUNDS // 2, ROUNDS))
         peak = max(value for _, value in self.samples[name])
         print(f"{name}: {first:.2f} in the day's second quarter, {second:.2f} in its second half, at most {peak:.2f}")
         check(second <= 1.3 * first + slack, f"{name} has grown from {first:.2f} to {second:.2f}")
+        if by_peaks:
+            early = max(value for round_, value in self.samples[name] if round_ <= ROUNDS // 2)
+            check(peak <= 1.3 * early + slack, f"the peak of {name} has grown from {early:.2f} to {peak:.2f}")
 
 
 def test_a_day_of_failures_costs_no_more_than_the_messages_that_wait(broker):
@@ -266,6 +269,6 @@ def test_a_day_of_failures_costs_no_more_than_the_messages_that_wait(broker):
         for _ in range(ROUNDS):
             outage.play_round(kills)
         outage.recover()
-        outage.check_level("memory MiB", 8)
+        outage.check_level("memory MiB", 8, by_peaks=True)
         outage.check_level("disk MiB", 16)
         outage.check_level("start CPU s", 0.3)
