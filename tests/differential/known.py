@@ -1,4 +1,4 @@
-"""The harmless differences between TarryMQ and RabbitMQ 4.3. docs/reference/compatibility.md has a row for each."""
+"""The harmless differences between TarryMQ and RabbitMQ 4.3. docs/internals/comparison.md has a row for each."""
 import dataclasses
 from typing import Callable, Iterable
 

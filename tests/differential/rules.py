@@ -293,20 +293,20 @@ def is_requeued_though_full(now: Situation, mismatch: Mismatch) -> bool:
                for queue in now.requeued_to() & mismatch.queues())
 
 
-def is_expired_before_requeue(now: Situation, queue: str) -> bool:
-    """RabbitMQ's quorum queue may keep a message with a TTL of 0 until a requeue of its commit has made room.
+def is_dropped_before_requeue(now: Situation, queue: str) -> bool:
+    """In RabbitMQ's quorum queue, a requeue may make room for a publish of its commit before a limit or TTL drops that.
 
     In TarryMQ, a requeue makes none for those publishes (retry-spec 53).
     """
     requeued = sum(one.queue == queue for one in now.ours.effects.requeued)
-    return now.is_quorum(queue) and now.may_expire(queue) and queue in now.publish_targets() and (
-        -requeued <= now.lead(queue) < 0)
+    return now.is_quorum(queue) and now.may_drop(queue) and queue in now.publish_targets() and (
+        -requeued <= now.gain(queue) < 0)
 
 
 def is_served_between_settlements(now: Situation, mismatch: Mismatch) -> bool:
     settled = now.ours.effects.settled()
     if isinstance(now.step, steps.Commit):
-        if any(is_expired_before_requeue(now, queue) for queue in mismatch.queues()):
+        if any(is_dropped_before_requeue(now, queue) for queue in mismatch.queues()):
             return True
         is_several = bool(settled) and len(settled) + len(now.ours.effects.published) > 1
     else:
