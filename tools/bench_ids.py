@@ -1,4 +1,4 @@
-"""Measures queues with job ids for `tools/bench manual ids many-ids`. Messages are persistent and have 100 bytes."""
+"""Measures queues with job ids for `tools/bench manual ids`. Messages are persistent and have 100 bytes."""
 import itertools
 import random
 import statistics
@@ -21,7 +21,7 @@ Headers = dict[str, int]
 pack = struct.Struct(">q").pack
 
 
-def send(broker: Broker, messages: Iterable[Headers], exchange: str = "", batch: int = 10_000) -> None:
+def send(broker: Broker, messages: Iterable[Headers], batch: int = 10_000) -> None:
     """Waits for the confirms of each batch. All messages have the same headers, so only their values are encoded."""
     def is_confirmed() -> bool:
         for event in wire.poll(1):
@@ -32,7 +32,7 @@ def send(broker: Broker, messages: Iterable[Headers], exchange: str = "", batch:
     wire, unconfirmed, rest = connect(broker), Unconfirmed(), iter(messages)
     wire.confirm(1)
     while some := list(itertools.islice(rest, batch)):
-        wire.publish(1, exchange, QUEUE, bytes(0 if exchange else 100), dict.fromkeys(some[0], -1))
+        wire.publish(1, "", QUEUE, bytes(100), dict.fromkeys(some[0], -1))
         form = bytes(wire.out).replace(b"%", b"%%").replace(pack(-1), b"%b")
         wire.out[:] = form * len(some) % tuple(pack(value) for headers in some for value in headers.values())
         wire.flush()
@@ -55,7 +55,7 @@ def expect(broker: Broker, count: int) -> None:
     until(lambda: held() == count, lambda: f"the queue has {held()} messages instead of {count}")
 
 
-def cpu_seconds_at_rest(broker: Broker) -> float:
+def await_rest(broker: Broker) -> None:
     """Waits for the work that the broker has put off."""
     def rests() -> bool:
         before = broker.cpu_seconds()
@@ -63,39 +63,6 @@ def cpu_seconds_at_rest(broker: Broker) -> float:
         return broker.cpu_seconds() - before < 0.025
 
     until(rests, "the broker stays busy", PATIENCE_S)
-    return broker.cpu_seconds()
-
-
-def cancel_seconds(count: int) -> list[float]:
-    """Returns the CPU time of a lone cancel, of one in a batch, and of a lone publish without an id.
-
-    Over half of the jobs go, which causes a sweep."""
-    with Broker() as broker:
-        connect(broker).declare(1, QUEUE, DUE | IDS)
-        send(broker, jobs(range(count), planned=True))
-        keys, seconds = random.sample(range(count), count * 55 // 100), []
-        for some, batch in (keys[:count // 200], 1), (keys[count // 200:], 1000):
-            before = cpu_seconds_at_rest(broker)
-            send(broker, ({"x-retry-cancel": key} for key in some), "amq.retry", batch)
-            seconds.append((cpu_seconds_at_rest(broker) - before) / len(some))
-        expect(broker, count - len(keys))
-        before = cpu_seconds_at_rest(broker)
-        send(broker, [{"due": 0}] * (count // 200), batch=1)
-        return [*seconds, (cpu_seconds_at_rest(broker) - before) / (count // 200)]
-
-
-def replacing_bytes(count: int, planned: bool) -> list[list[float]]:
-    """Returns the most memory and the most disk space in each third of the replacements."""
-    def step() -> tuple[float, float]:
-        send(broker, jobs([1] * (count // 60), planned))
-        return broker.rss_mib() * MIB, broker.disk_mib() * MIB
-
-    with Broker() as broker:
-        connect(broker).declare(1, QUEUE, DUE | IDS)
-        send(broker, jobs([0], planned))
-        samples = [step() for _ in range(60)]
-        expect(broker, 2)
-        return [[max(each[first:first + 20]) for first in (0, 20, 40)] for each in zip(*samples)]
 
 
 def failover_seconds(cluster: Cluster, count: int, planned: bool, with_ids: bool, rounds: int) -> float:
@@ -124,7 +91,7 @@ def in_128_mib(count: int, settled: bool) -> dict[str, Any]:
                                 "--size", "100", "--bare", "--consumers", str(int(settled)), "--prefetch", "1000",
                                 "--ack-batch", "100", "--keep-queues", *sizing.PERSISTENT, timeout=PATIENCE_S)
             check(found["confirmed"] == count, found)
-            cpu_seconds_at_rest(broker)
+            await_rest(broker)
             found["disk_bytes"] = broker.disk_mib() * MIB
             check(not broker.kill(), "the broker ended by itself")
             began = time.monotonic()
@@ -132,6 +99,7 @@ def in_128_mib(count: int, settled: bool) -> dict[str, Any]:
             found["wait_s"] = time.monotonic() - began
             send(broker, ({"key": key} for key in range(0, count, 997)))
             expect(broker, 1 if settled else count + 1)
-            return {**found, "peak_bytes": machine.peak_mib() * MIB, "cgroup": bool(machine.cgroup)}
+            check(machine.cgroup, "without a cgroup, the page cache has no limit")
+            return {**found, "peak_bytes": machine.peak_mib() * MIB}
     finally:
         broker.end()

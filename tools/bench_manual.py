@@ -34,7 +34,7 @@ import sizing  # noqa: E402
 from cluster_rig import Cluster, in_sync, run_apart  # noqa: E402
 from each_operation import report, run  # noqa: E402
 from harness import PROGRAM, Broker, check  # noqa: E402
-from harness.rabbitmq import RabbitMQ  # noqa: E402
+from harness.rabbitmq import RabbitMQ, version_of  # noqa: E402
 
 Figures = dict[str, float]   # by the keys of tarrymqperf's result
 Cell = Callable[[Figures], str]
@@ -130,11 +130,6 @@ def output(*command: str) -> str:
     return subprocess.check_output(command, text=True, timeout=60).strip()
 
 
-def rabbitmq_version(program: Path) -> str:
-    """Reads it from a folder's name, because `rabbitmqctl version` leaves an epmd running."""
-    return next(program.resolve().parents[1].glob("plugins/rabbit-[0-9]*")).name.removeprefix("rabbit-")
-
-
 def field(text: str, name: str) -> str:
     return str(re.findall(rf"^{name}\s*:\s*(.*)", text, re.M)[0])
 
@@ -148,20 +143,17 @@ class Manual:
         self.queue_count = max(100, int(100_000 * options.scale))
 
     def print_sections(self, names: list[str]) -> int:
-        sections = {"machine": ("Machine and method", self.machine),
+        sections = {"many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
+                    "retries": ("Retries", self.retries),
                     "perftest": ("Measured with RabbitMQ's PerfTest", self.perftest),
-                    "operations": ("Every operation", self.operations),
-                    "many": ("Many queues and small batches", self.many), "busy": ("One busy queue", self.busy),
-                    "streams": ("Streams", self.streams), "failing": ("Failing messages", self.failing),
-                    "jitter": ("Retries with jitter", self.jitter), "outage": ("After an outage", self.outage),
-                    "workers": ("Workers", self.workers),
-                    "retries": ("Retries and backlogs", self.retries), "groups": ("Groups", self.groups),
-                    "ids": ("Job ids", self.ids), "many-ids": ("Job ids in 128 MiB", self.many_ids),
-                    "failures": ("Causes and searches", self.failures),
-                    "queues": ("Very many queues", self.queues),
-                    "small": ("Small machines", self.small), "links": ("Shovels and webhooks", self.links),
-                    "protect": ("Protected queues", self.protect), "tls": ("TLS", self.tls),
-                    "cluster": ("Cluster", self.cluster), "clusters": ("Several clusters", self.clusters)}
+                    "operations": ("Every operation", self.operations), "outage": ("After an outage", self.outage),
+                    "backlogs": ("Backlogs", self.backlogs), "failures": ("Causes and searches", self.failures),
+                    "protect": ("Protected queues", self.protect), "groups": ("Groups", self.groups),
+                    "ids": ("Job ids", self.ids), "streams": ("Streams", self.streams),
+                    "links": ("Shovels and webhooks", self.links), "queues": ("Very many queues", self.queues),
+                    "small": ("Small machines", self.small), "tls": ("TLS", self.tls),
+                    "cluster": ("Cluster", self.cluster), "clusters": ("Several clusters", self.clusters),
+                    "machine": ("Machine and method", self.machine)}
         if unknown := set(names) - set(sections):
             sys.exit(f"There is no section {', '.join(sorted(unknown))}. The sections are {', '.join(sections)}.")
         resource.setrlimit(resource.RLIMIT_NOFILE, (resource.getrlimit(resource.RLIMIT_NOFILE)[1],) * 2)
@@ -227,8 +219,7 @@ class Manual:
         yield from self.compare("W1", ("One durable queue and 50 consumers with a prefetch count of 1", RATE))
         yield from self.compare("F3", ("A topic exchange with 500 bindings to 50 queues, transient messages", RATE))
         yield from self.compare("F1", ("Fan-out of transient messages of 16 bytes to ten queues: deliveries", RATE))
-        yield from self.compare("L3", ("One persistent message at a time: time to confirm", times("")),
-                                ("Its 99.9th percentile", cell("p999_us", duration, 1e-6)))
+        yield from self.compare("L3", ("One persistent message at a time: time to confirm", times("")))
 
     def busy(self) -> Lines:
         yield head("Workload", *(TITLES[broker] for broker in self.brokers))
@@ -236,12 +227,15 @@ class Manual:
         yield from self.compare("T0", ("Transient messages of 500 bytes", RATE))
         yield from self.compare("T3", ("Persistent messages of 1 KiB", RATE))
         yield from self.compare("T6", ("Persistent messages of 64 KiB", RATE), ("Time to confirm them", CONFIRM))
-        yield from self.compare("R6", ("Under `protect`, while a fifth of the messages fail once",
-                                       cell("completed_per_s")))
-        yield from self.compare("R0", ("Persistent messages of 500 bytes, each retried once", cell("completed_per_s")),
-                                ("99th percentile of a retry's lateness", LATENESS))
-        yield from self.compare("R5", ("The same messages with a prefetch count of 10", cell("completed_per_s")))
-        yield from self.compare("R4", ("A burst that fails four times: 99th percentile of the lateness", LATENESS))
+
+    def retries(self) -> Lines:
+        done = cell("completed_per_s")
+        yield head("Workload", *(TITLES[broker] for broker in self.brokers))
+        yield from self.compare("R6", ("Under `protect`, while a fifth of the messages fail once", done))
+        yield from self.compare("R0", ("Each message is retried once", done), ("Lateness of a retry", LATENESS))
+        yield from self.compare("R5", ("The same with a prefetch count of 10", done))
+        yield from self.compare("R3", ("Lateness at 2,000 retries a second", LATENESS))
+        yield from self.compare("R2", ("Three retries of 1 ms, then a dead letter", cell("dead_per_s")))
 
     def streams(self) -> Lines:
         yield head("Workload", "TarryMQ", "RabbitMQ", "Ratio")
@@ -256,41 +250,7 @@ class Manual:
                      for broker in ("tarrymq", "rabbitmq"))
             yield row(title, *rates, str(found["rabbitmq"]["ratio"]) if "rabbitmq" in found else "")
 
-    def workers(self) -> Lines:
-        yield head("Workload", "Rate", "CPU time for each message")
-        for name, title in (("M1", MANY), ("M3", "50 queues with transient messages"),
-                            ("W1", "One durable queue and 50 consumers"), ("F3", "The topic exchange"),
-                            ("F1", "The fan-out"), ("T1", "One queue, transient messages of 16 bytes")):
-            found = attempt(self.run, name, ["tarrymq", "workers1"], self.options.rounds, COMPARED_SECONDS) or {}
-            yield row(title, *(str(found["workers1"][key]) if len(found) == 2 else FAILED
-                               for key in ("ratio", "cpu_ratio")))
-
-    def retries(self) -> Lines:
-        restart = "Start after `kill -9` with them", cell("restart_ms", duration, 1e-3)
-        memory = "Additional memory while they wait", cell("heap_growth_bytes", size)
-        backlog, parked = (f"{self.scenarios[name].count * self.options.scale:,.0f}" for name in ("B1r", "P1r"))
-        yield head("Workload", "Result")
-        yield from self.alone("R3", ("Lateness of a retry at 2,000/s: median", cell("lag_p50_ms", duration, 1e-3)),
-                              ("Its 99th percentile", LATENESS))
-        yield from self.alone("P1r", (f"Publishing and rejecting {parked} messages", cell("rejected_per_s")), memory,
-                              restart)
-        yield from self.alone("B1r", (f"Publishing {backlog} messages without a consumer", cell("fill_per_s")), memory,
-                              restart, ("Consuming them", cell("drain_per_s")))
-
-    def failing(self) -> Lines:
-        def cost(found: Figures) -> str:
-            return f"{rate(found['dead_per_s'])}, {CPU(found)}"
-
-        yield head("Rate, and CPU time for each message", *(TITLES[broker] for broker in self.brokers))
-        yield from self.compare("R1", ("One retry", cost))
-        yield from self.compare("R2", ("Three retries of 1 ms, then a dead letter", cost))
-
-    def in_turns(self, *names: str) -> list[list[Figures]]:
-        """Runs the scenarios in turns on new brokers, and returns the rounds of each."""
-        rounds = [[self.run(name, ["tarrymq"], 1)["tarrymq"] for name in names] for _ in range(self.options.rounds)]
-        return [list(each) for each in zip(*rounds)]
-
-    def jitter(self) -> Lines:
+    def backlogs(self) -> Lines:
         def confined(kind: str) -> Figures:
             """The messages fill ten times the memory, and the first is due when most have failed."""
             arguments = self.scenarios[f"D1 {kind}"].args
@@ -300,25 +260,24 @@ class Manual:
                 return dict(sizing.perf(broker, "--broker-pid", str(broker.pid), *arguments,
                                         "--count", str(count), timeout=900))
 
-        titles = {"burst": "100,000 messages, prefetch 1,000", "groups": "The same with suspects and ten groups",
-                  "planned": "The same as planned jobs", "texts": "The same with the consumer's delays and error texts",
-                  "workers": "50,000, ten workers with prefetch 10", "million": "A million, after 5 s",
-                  "few": "A backlog of a million, of which 2 % fail"}
-        read = cell("read_bytes_each", lambda count: f"{number(count / 1000)} KB")
-        rounds = self.in_turns(*(f"D1 {kind}{plain}" for kind in titles for plain in (" plain", "")))
-        yield head("CPU time for each message", "No jitter", "20 % jitter", "Ratio", "Read for each")
-        for title, plain, spread in zip(titles.values(), rounds[::2], rounds[1::2]):
-            yield row(title, CPU(medians(plain)), CPU(medians(spread)),
-                      ratio(spread, plain, "broker_cpu_ns_per_message"), read(medians(spread)))
+        restart = "Start after `kill -9` with them", cell("restart_ms", duration, 1e-3)
+        memory = "Additional memory while they wait", cell("heap_growth_bytes", size)
+        backlog, parked = (f"{self.scenarios[name].count * self.options.scale:,.0f}" for name in ("B1r", "P1r"))
+        yield head("Workload", "Result")
+        yield from self.alone("P1r", (f"Publishing and rejecting {parked} messages", cell("rejected_per_s")), memory,
+                              restart)
+        yield from self.alone("B1r", (f"Publishing {backlog} messages without a consumer", cell("fill_per_s")), memory,
+                              restart, ("Consuming them", cell("drain_per_s")))
         count = int(320_000 * self.options.scale)
-        cells = (CPU, cell("disk_read_bytes_each", lambda count: f"{number(count / 1000)} KB"), LATENESS)
-        yield head(f"{count:,} messages of 4 KB in 128 MiB", "CPU time for each", "From the disk for each",
-                   "Lateness, p99")
-        for kind, title in (("burst", "Retries"), ("planned", "Planned jobs"),
-                            ("texts", "The consumer's delays and error texts"),
-                            ("few", "A backlog, of which 2 % fail")):
+        yield head(f"{count:,} messages of 4 KB in 128 MiB", "CPU time for each", "Lateness, p99")
+        for kind, title in ("burst", "Retries"), ("planned", "Planned jobs"):
             found = attempt(confined, kind)
-            yield row(title, *(form(found) if found else FAILED for form in cells))
+            yield row(title, *(form(found) if found else FAILED for form in (CPU, LATENESS)))
+
+    def in_turns(self, *names: str) -> list[list[Figures]]:
+        """Runs the scenarios in turns on new brokers, and returns the rounds of each."""
+        rounds = [[self.run(name, ["tarrymq"], 1)["tarrymq"] for name in names] for _ in range(self.options.rounds)]
+        return [list(each) for each in zip(*rounds)]
 
     def outage(self) -> Lines:
         plain, outage = self.in_turns("O1 plain", "O1 outage")
@@ -368,22 +327,13 @@ class Manual:
         for kind, title in (("plain", "Plain queue"), ("last", "New ids, `last`"), ("first", "New ids, `first`"),
                             ("window", "New ids, `first` with a window"), ("replacing", "Replacing 1,000 ids")):
             yield row(title, speed("J1", kind), speed("J2", kind))
-        yield head(f"Among {count:,} planned jobs", "A lone cancel", "One of 1,000", "A lone publish, no id")
-        yield row("CPU time", *(f"{number(each * 1e6)} µs" for each in bench_ids.cancel_seconds(count)))
-        states = ("Ready", False), ("Planned", True)
-        yield head(f"One id, replaced {3 * count:,} times", "Most memory in each third", "Most disk space")
-        for title, planned in states:
-            yield row(title, *(", ".join(map(size, each)) for each in bench_ids.replacing_bytes(3 * count, planned)))
         yield head(f"Failover with {count:,} jobs", "With ids", "Without ids")
-        for title, planned in states:
+        for title, planned in ("Ready", False), ("Planned", True):
             yield row(title, *(duration(on_a_cluster(bench_ids.failover_seconds, count, planned, with_ids,
                                                      self.options.rounds)) for with_ids in (True, False)))
-
-    def many_ids(self) -> Lines:
         count = int(10_000_000 * self.options.scale)
-        cells = (cell("confirmed_per_s"), cell("peak_bytes", size), cell("disk_bytes", size), cell("wait_s", duration),
-                 cell("cgroup", lambda limited: "limited" if limited else "not limited"))
-        yield head(f"{count:,} ids in 128 MiB", "Publishing", "Peak memory", "Disk", "Wait after a kill", "Page cache")
+        cells = (cell("confirmed_per_s"), cell("peak_bytes", size), cell("disk_bytes", size), cell("wait_s", duration))
+        yield head(f"{count:,} ids in 128 MiB", "Publishing", "Peak memory", "Disk", "Wait after a kill")
         for title, settled in ("Ready", False), ("Acknowledged, in a window", True):
             found = attempt(bench_ids.in_128_mib, count, settled)
             yield row(title, *(form(found) if found else FAILED for form in cells))
@@ -559,6 +509,6 @@ class Manual:
         if "lavinmq" in self.brokers:
             facts["LavinMQ"] = lambda: output(str(self.options.lavinmq), "--version")
         if {"rabbitmq", "quorum"} & set(self.brokers):
-            facts["RabbitMQ"] = lambda: rabbitmq_version(self.options.rabbitmq)
+            facts["RabbitMQ"] = lambda: version_of(self.options.rabbitmq)
         yield head("Part", "This run", align="---")
         yield from (row(title, attempt(fact) or FAILED) for title, fact in facts.items())

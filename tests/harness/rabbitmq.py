@@ -25,6 +25,13 @@ mount --rbind /proc "$root/proc" && shift 2 && exec unshare --root "$root" --wd 
 DEBIAN_PROGRAM = Path("/usr/lib/rabbitmq/bin/rabbitmq-server")
 
 
+def version_of(program: Path) -> str:
+    """Reads it from a folder's name, because `rabbitmqctl version` leaves an epmd running."""
+    if program.is_dir():
+        program = next(program.glob("usr/lib/rabbitmq/lib/*/sbin/rabbitmq-server"))
+    return next(program.resolve().parents[1].glob("plugins/rabbit-[0-9]*")).name.removeprefix("rabbit-")
+
+
 class RabbitMQ(Process):
     """As a context it is started on entry and ended on exit. After `kill`, `start` brings it back with its data."""
 
