@@ -122,7 +122,10 @@ class World:
 
     def furnish(self, large: bool) -> None:
         """Makes one object of each kind that the broker has, and on a large broker many of the common kinds."""
-        self.request("POST", "definitions", definitions(large))
+        wanted = definitions(large)
+        if self.product == "rabbitmq":   # Its classic queues refuse retry arguments.
+            next(queue for queue in wanted["queues"] if queue["name"] == "jobs")["arguments"] = {}
+        self.request("POST", "definitions", wanted)
         for path, body in (("topic-permissions/%2F/app", TOPICS), ("user-limits/app/max-connections", {"value": 500}),
                            ("vhost-limits/spare/max-queues", {"value": 500}), ("global-parameters/one", {"value": 1}),
                            ("operator-policies/%2F/one", policy("^plain$")), ("schedules/%2F/one", SCHEDULE),
