@@ -87,7 +87,7 @@ def wrong_words(world):
     world.declare("retrying", x_delayed_retry_min=1000)
     world.declare("nameless")
     world.publish("nameless", [b"1"])
-    check(b"x-delayed-retry-min" in migrate(world, "plain", "--wait-queue", "nameless", status=1).stderr, "no retries")
+    check(b"protect" in migrate(world, "plain", "--wait-queue", "nameless", status=1).stderr, "no retries")
     migrate(world, "nobody", "--wait-queue", "nameless", status=5)
     check(b"no-such" in migrate(world, "retrying", "--wait-queue", "no-such", status=5).stderr, "no such wait queue")
     check(b"--ttl" in migrate(world, "retrying", "--wait-queue", "nameless", status=2).stderr, "no delay known")
