@@ -347,7 +347,7 @@ class Channel {
   std::string rewritten_header_;  // scratch
 
   std::unique_ptr<Confirms> confirms_;  // confirm.select
-  std::unique_ptr<ConfirmPace> pace_;   // once it has been ahead of consumers
+  std::unique_ptr<ConfirmPace> pace_;   // from its first confirm on
   std::unique_ptr<Unproven> unproven_;  // the same, only in a cluster
   std::unique_ptr<Transaction> tx_;     // tx.select
   uint64_t tx_publish_number_ = 0;

@@ -25,7 +25,7 @@ class Headway {
  private:
   static constexpr uint64_t kBacklogMin = 16, kMarkMs = 100;
   // The backlog has to outlast the longest delay of a confirm, or the consumers would run dry.
-  static constexpr uint64_t kCatchUpMsMin = 25, kCatchUpMsMax = 500;
+  static constexpr uint64_t kCatchUpMsMin = 25, kCatchUpMsMax = 2000;
   struct Mark {
     uint64_t ms = 0, delivered = 0;
   };

@@ -403,10 +403,10 @@ void Channel::on_confirm(const ConfirmRange& range) {
     confirms_->settle(range.first, range.last, range.refused);
     if (unproven_) unproven_->answered = std::max(unproven_->answered, range.last);
     // A client that also consumes may be waiting for this confirm before it takes more.
-    if (range.ahead && connection_.consumer_count() == 0) {
+    if (connection_.consumer_count() == 0) {
       if (!pace_)
         pace_ = std::make_unique<ConfirmPace>(connection_, [this] { connection_.touch(*this); });
-      pace_->note_ahead(range.last - range.first + 1);
+      if (range.ahead) pace_->note_ahead(range.last - range.first + 1);
     }
   } else if (tx_ && tx_->committing) {
     const uint64_t count = range.last - range.first + 1;

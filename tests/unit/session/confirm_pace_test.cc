@@ -40,12 +40,29 @@ class PacedConfirms : public SessionTest {
   uint64_t sent_ = 0;
 };
 
-TEST_F(PacedConfirms, WaitAsLongAsThePublisherHasRunSinceItsLastConfirms) {
+TEST_F(PacedConfirms, WaitAsLongAsThePublisherHasRunFreely) {
   EXPECT_EQ(delay_ms(3, 10), 0);
   EXPECT_EQ(delay_ms(3, 10), 3);
   EXPECT_EQ(delay_ms(5, 10), 5);
+}
+
+TEST_F(PacedConfirms, WaitForWhatThePublisherHasSavedUp) {
+  delay_ms(0, 10, false);
   EXPECT_EQ(delay_ms(50, 10, false), 0);
-  EXPECT_EQ(delay_ms(2, 10), 2);
+  EXPECT_EQ(delay_ms(1, 10), 20);
+  EXPECT_EQ(delay_ms(1, 10), 20);
+  EXPECT_EQ(delay_ms(1, 10), 13);
+  EXPECT_EQ(delay_ms(1, 10), 1);
+}
+
+TEST_F(PacedConfirms, SaveUpOneSecondAtMostAndLoseItInAPause) {
+  for (int i = 0; i < 30; ++i) delay_ms(90, 10, false);
+  int total_ms = 0;
+  for (int i = 0; i < 60; ++i) total_ms += delay_ms(0, 10);
+  EXPECT_EQ(total_ms, 1000);
+  delay_ms(90, 10, false);
+  delay_ms(150, 10, false);
+  EXPECT_EQ(delay_ms(1, 10), 1);
 }
 
 TEST_F(PacedConfirms, WaitTwoMillisecondsEachAndTwentyAtMost) {

@@ -36,7 +36,7 @@ TEST_F(PublisherAhead, WhileQuickConsumersCanCatchUp) {
   EXPECT_FALSE(round(10, 10, 30));  // They would run dry during a delay.
   EXPECT_TRUE(round(10, 10, 20));
   EXPECT_TRUE(round(10, 10, 100));
-  EXPECT_FALSE(round(10, 10, 500));  // This is a burst.
+  EXPECT_FALSE(round(10, 10, 2000));  // This is a burst.
 }
 
 TEST_F(PublisherAhead, NotForLongOfConsumersThatStandStill) {
