@@ -88,10 +88,8 @@ Sentences fate_of_a_failure(const RetryRuleInfo& rule, bool has_framework) {
                   "acknowledgement ends it. The "
                   "broker cannot stop it, so workers also need a time limit or a liveness probe.");
   if (rule.protects && target)
-    out.push_back(
-        "A message that expires or is pushed out without a failure goes to the trash, and not to "
-        "'" +
-        *target + "'.");
+    out.push_back("A message that expires or is pushed out without a failure does not go to '" +
+                  *target + "'. A queue that keeps jobs puts it into its trash.");
   out.emplace_back(flow.retry_rejected ? "A rejection without requeue is a failure too."
                                        : "A rejection without requeue is dead-lettered at once.");
   if (!flow.retry_rejected && !has_framework)
