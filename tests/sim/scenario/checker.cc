@@ -14,7 +14,7 @@ constexpr size_t kStatesPerAttempt = 300, kStatesPerRound = 10, kStartsMax = 20'
 
 /// Searches for one order of events that explains the whole history. An *attempt* tries for a while
 /// to get from a start of one round to a new start of the next. Exhausted states are remembered, so
-/// the attempts add up to a complete search.
+/// the attempts add up to a complete search, unless it follows a guide.
 class Search {
  public:
   Search(Catalog& catalog, size_t states_max, uint64_t seed = 1)
@@ -38,6 +38,8 @@ class Search {
       spent_[first] += states_ - before;
       if (!latest) shared_states_ += states_ - before;
     }
+    if (judgement_.kind == Judgement::failed && !is_complete_)
+      judgement_.kind = Judgement::undecided;
     return judgement_;
   }
 
@@ -55,8 +57,12 @@ class Search {
     std::deque<Model>& starts = starts_[model.round_number()];
     starts.push_back(model);
     ++open_;
+    if (catalog_.tries_guide && model.has_guide()) {
+      starts.back().follow_guide();
+      is_complete_ = false;
+    }
     if (!catalog_.tries_in_order) return;
-    starts.emplace_back(model).keep_order();
+    starts.emplace_back(starts.back()).keep_order();
     ++open_;
   }
 
@@ -98,6 +104,7 @@ class Search {
   Catalog& catalog_;
   const size_t states_max_;
   Judgement judgement_{Judgement::failed};
+  bool is_complete_ = true;  // no guide has left out any orders
   sim::Random random_;
   std::unordered_set<size_t> tried_;
   std::map<size_t, std::deque<Model>> starts_;  // those that are not exhausted, by round
@@ -107,11 +114,12 @@ class Search {
 
 }  // namespace
 
-Judgement check(const History& history, size_t states_max, bool in_order_first, uint64_t seed) {
+Judgement check(const History& history, size_t states_max, const Tactics& tactics) {
   if (!history.fault.empty()) return {Judgement::failed, history.rounds.size() - 1};
   Catalog catalog{history};
-  catalog.tries_in_order = in_order_first;
-  return Search(catalog, states_max, seed).run();
+  catalog.tries_in_order = tactics.in_order;
+  catalog.tries_guide = tactics.guided;
+  return Search(catalog, states_max, tactics.seed).run();
 }
 
 std::string explain(const History& history, const Judgement& judgement) {

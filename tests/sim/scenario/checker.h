@@ -14,8 +14,16 @@ struct Judgement {
   size_t round = 0;  // the first round that the model could not follow
 };
 
-Judgement check(const History& history, size_t states_max = kStatesMax, bool in_order_first = false,
-                uint64_t seed = 1);
+/// Says which orders a search tries first.
+struct Tactics {
+  bool in_order = false;
+  /// Needs add_contents(). Such a search leaves out orders, so it is undecided if it finds none.
+  bool guided = false;
+  uint64_t seed = 1;
+};
+
+Judgement check(const History& history, size_t states_max = kStatesMax,
+                const Tactics& tactics = {});
 
 /// Shows the history up to the round that failed, and what the model expected there.
 std::string explain(const History& history, const Judgement& judgement);

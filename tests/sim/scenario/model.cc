@@ -45,6 +45,7 @@ Model::Model(Catalog& catalog) : catalog_(&catalog) {
 
 size_t Model::hash() const {
   size_t hash = (round_ * 1024 + deliveries_left_) * 2 + in_order_;
+  if (guided_) hash = ~hash;
   add_to_hash(hash, queues_);
   add_to_hash(hash, rules_);
   add_to_hash(hash, stored_rules_);
@@ -89,7 +90,9 @@ bool Model::contradicts(const std::function<std::string()>& expectation) const {
 }
 
 bool Model::any_successor(const Visit& visit) const {
-  Events possible = events();
+  std::optional<Events> offered = events();
+  if (!offered) return false;
+  Events& possible = *offered;
   if (catalog_->shuffle != 0) shuffle(possible, catalog_->shuffle, hash());
   const bool at_rest = std::none_of(possible.begin(), possible.end(),
                                     [](const Event& event) { return event.required; });
@@ -112,7 +115,7 @@ bool Model::any_successor(const Visit& visit) const {
   return may_end && any_restart(visit, SIZE_MAX);
 }
 
-Model::Events Model::events() const {
+std::optional<Model::Events> Model::events() const {
   Events events;
   const auto end_group = [&events](int group) {
     for (auto it = events.rbegin(); it != events.rend() && it->group == 0; ++it) it->group = group;
@@ -128,6 +131,7 @@ Model::Events Model::events() const {
   for (int number = 0; number < std::ssize(progress_); ++number) offer_request(number, events);
 
   if (in_order_) events = first_in_line(events);
+  if (guided_ && !follow_contents(events)) return std::nullopt;
 
   // If the position of an event among the others cannot matter, the search takes it first.
   bool stable = !round().ending;  // no queue or binding comes or goes, and no move is undone
@@ -155,14 +159,15 @@ Model::Events Model::events() const {
         (event.run == &Model::route || event.run == &Model::end_move) &&
         !has_unsure_count(copies_[event.first]) &&
         !(round().starts_broker && copies_[event.first].trip == Trip::forced))
-      return {event};
+      return Events{event};
     if (!calm || !event.required) continue;
     if (event.run == &Model::die && passive(copies_[event.first].queue) && !round().starts_broker)
-      return {event};
+      return Events{event};
     if (event.run == &Model::come_due && passive(copies_[event.first].queue) &&
         expiry(copies_[event.first]) > now())
-      return {event};
-    if (event.run == &Model::accept && passive(event.second) && progress_.empty()) return {event};
+      return Events{event};
+    if (event.run == &Model::accept && passive(event.second) && progress_.empty())
+      return Events{event};
   }
   return events;
 }
@@ -333,24 +338,30 @@ bool Model::can_reach_figures() const {
   return true;
 }
 
-bool Model::may_become(const Message& later) const {
+bool Model::is_unsent(const Message& later) const {
   for (int number = 0; number < std::ssize(progress_); ++number) {
     for (const Publish& publish : request(number).publishes) {
       if (progress_[number].phase == 0 && publish.message.id == later.id) return true;
     }
   }
+  return false;
+}
+
+bool Model::may_become(const Copy& copy, const Message& later) const {
   const auto has_died = [&](int queue, int reason) {
     return std::any_of(later.deaths.begin(), later.deaths.end(),
                        [&](const Death& d) { return d.queue == queue && d.reason == reason; });
   };
-  return std::any_of(copies_.begin(), copies_.end(), [&](const Copy& copy) {
-    const Message& now = message(copy);
-    if (now.id != later.id ||
-        (copy.trip == Trip::dead_letter && !has_died(copy.queue, copy.reason)))
-      return false;
-    return std::all_of(now.deaths.begin(), now.deaths.end(),
-                       [&](const Death& d) { return has_died(d.queue, d.reason); });
-  });
+  const Message& now = message(copy);
+  if (now.id != later.id || (copy.trip == Trip::dead_letter && !has_died(copy.queue, copy.reason)))
+    return false;
+  return std::all_of(now.deaths.begin(), now.deaths.end(),
+                     [&](const Death& d) { return has_died(d.queue, d.reason); });
+}
+
+bool Model::may_become(const Message& later) const {
+  return is_unsent(later) ||
+         std::ranges::any_of(copies_, [&](const Copy& copy) { return may_become(copy, later); });
 }
 
 int Model::next_deadline() const {
@@ -383,7 +394,7 @@ bool Model::begin_next_round() {
     --round_;
     return contradicts([&] { return "a delay or a TTL to end at " + std::to_string(deadline); });
   }
-  in_order_ = false;
+  in_order_ = guided_ = false;
   progress_.assign(round().requests.size(), {});
   for (const auto& [consumer, deliveries] : round().deliveries)
     deliveries_left_ += static_cast<int>(deliveries.size());

@@ -39,6 +39,10 @@ class Model {
   /// Leaves only those orders of this round in which each queue works first in, first out. They are
   /// far fewer, and the broker's is usually among them.
   void keep_order() { in_order_ = true; }
+  /// Leaves only those orders of this round in which messages arrive as the queues hold them later.
+  void follow_guide() { guided_ = true; }
+  /// Returns true if this round has several moves, and the history says what the queues then hold.
+  bool has_guide() const;
   size_t hash() const;
   /// Calls `visit` with each possible next state until it returns true.
   bool any_successor(const Visit& visit) const;
@@ -51,6 +55,7 @@ class Model {
     Leave leave = Leave::owed;
   };
   using Offers = std::vector<Offer>;
+  using Awaited = std::vector<const Message*>;
   /// A group's line follows from the message that it would give without the queue's breaker.
   /// `early` is for what may go before the next probe is due.
   enum class Asked { next, line, early };
@@ -74,7 +79,8 @@ class Model {
   };
 
   // model.cc: the order of events, and the end of a round
-  Events events() const;
+  /// Returns nothing if the guide rules this state out.
+  std::optional<Events> events() const;
   bool apply(const Event& event, Choices& choices);
   /// The search runs the current event with each result, from 0 to `count` - 1.
   int choose(int count);
@@ -83,11 +89,23 @@ class Model {
   bool figures_match() const;
   bool contents_match() const;
   bool can_reach_figures() const;
+  bool is_unsent(const Message& later) const;
+  bool may_become(const Copy& copy, const Message& later) const;
   bool may_become(const Message& later) const;
   Gauges gauges(int queue) const;
   bool begin_next_round();
   int next_deadline() const;
   bool contradicts(const std::function<std::string()>& expectation) const;
+
+  // model_guide.cc: which orders are worth trying first
+  const Round& guide() const;
+  std::optional<Awaited> awaited(int queue) const;
+  bool expires_in_time(const Copy& copy, const Message& letter) const;
+  bool has_source(const Message& letter) const;
+  bool awaits_plan(int queue) const;
+  bool may_be_redriven(const Copy& copy) const;
+  bool may_pass_through(int queue, const Message& letter) const;
+  bool follow_contents(Events& events) const;
 
   // model_requests.cc: what clients ask for
   void offer_request(int number, Events& events) const;
@@ -338,7 +356,7 @@ class Model {
   bool at_risk_ = false;
   std::vector<Version> unwritten_;
   std::vector<Definition> unwritten_definitions_;
-  bool in_order_ = false;
+  bool in_order_ = false, guided_ = false;
   bool promised_ = false;  // an answer says that the current event is on the disk
   bool before_sorting_ = false;  // the current event adds to no streak
   std::optional<bool> rests_;    // the worker of the current event does, once that is chosen

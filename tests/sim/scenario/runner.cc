@@ -16,19 +16,30 @@ using sim::in_child;
 using sim::SeedResult;
 
 constexpr size_t kQuickStates = 5'000;
-constexpr std::pair<uint64_t, size_t> kEfforts[] = {
-    {6, kStatesMax / 30}, {24, kStatesMax / 3}, {2, kStatesMax}};
+
+struct Effort {
+  uint64_t searches;
+  size_t states;
+  bool guided;
+};
+// A guide may be wrong about a round, and cannot refute a history, so most searches have none.
+constexpr Effort kEfforts[] = {{6, kStatesMax / 30, true},
+                               {6, kStatesMax / 30, false},
+                               {6, kStatesMax / 3, true},
+                               {24, kStatesMax / 3, false},
+                               {2, kStatesMax, false}};
 
 Judgement judge(const Scenario& scenario, History& history) {
   history = play(scenario);
   Judgement judgement = check(history, kQuickStates);
   if (judgement.kind != Judgement::undecided) return judgement;
   add_contents(scenario, history);
-  // Each search is complete, but an early unlucky choice can keep it busy. Another one with other
-  // choices then tends to find an order sooner than a longer one.
-  for (const auto& [searches, states] : kEfforts) {
+  // An early unlucky choice can keep a search busy. Another one with other choices then tends to
+  // find an order sooner than a longer one.
+  for (const auto& [searches, states, guided] : kEfforts) {
     for (uint64_t seed = 1; seed <= searches; ++seed) {
-      judgement = check(history, states, seed % 2 == 0, seed);
+      judgement =
+          check(history, states, {.in_order = seed % 2 == 0, .guided = guided, .seed = seed});
       if (judgement.kind != Judgement::undecided) return judgement;
     }
   }

@@ -158,6 +158,46 @@ TEST(ScenarioChecker, F14_LetsACrashUndoAnAcknowledgementOnlyInAGroupWithoutOrde
   }
 }
 
+/// q1 and q2 pass each message on to all queues, and q0 keeps what arrives.
+History play_cascade(int messages) {
+  Scenario scenario;
+  scenario.shards = 3;
+  scenario.steps = {step(Action::declare)};
+  for (int queue : {1, 2}) {
+    scenario.steps.push_back(
+        step(Action::declare, queue, {{Option::max_length, 0}, {Option::dead_letter, kFanout}}));
+  }
+  for (int queue = 0; queue < kQueues; ++queue) scenario.steps.push_back(step(Action::bind, queue));
+  scenario.steps.push_back(
+      step(Action::publish, 0, {{Option::exchange, kFanout}, {Option::count, messages}}));
+  History history = play(scenario);
+  add_contents(scenario, history);
+  return history;
+}
+
+TEST(ScenarioChecker, FollowsALongCascadeByWhatTheQueuesHoldAfterIt) {
+  const History history = play_cascade(16);
+  ASSERT_EQ(history.rounds.back().gauges[0].ready, 80);
+  EXPECT_EQ(check(history, 5'000, {.guided = true}).kind, Judgement::passed);
+}
+
+TEST(ScenarioChecker, RejectsAFalsifiedCascadeAndLeavesThatVerdictToACompleteSearch) {
+  const History history = play_cascade(1);
+  ASSERT_EQ(history.rounds.back().contents[0].size(), 5u);
+  const std::map<std::string, void (*)(Round&)> lies{
+      {"deaths", [](Round& r) { ++r.contents[0].back().message.deaths.at(0).count; }},
+      {"doubled", [](Round& r) { r.contents[0][3].message = r.contents[0][4].message; }},
+      {"gauge", [](Round& r) { --r.gauges[0].ready; }},
+      {"metric", [](Round& r) { --r.counters[1].dead_lettered[kMaxLength]; }}};
+  ASSERT_EQ(check(history, kStatesMax, {.guided = true}).kind, Judgement::passed);
+  for (const auto& [name, lie] : lies) {
+    History changed = history;
+    lie(changed.rounds.back());
+    EXPECT_EQ(check(changed, kStatesMax, {.guided = true}).kind, Judgement::undecided) << name;
+    EXPECT_EQ(check(changed).kind, Judgement::failed) << name;
+  }
+}
+
 TEST(ScenarioShrinker, KeepsOnlyTheStepsThatMatter) {
   const auto retries = [](const Scenario& scenario) {
     const History history = play(scenario);

@@ -222,6 +222,7 @@ struct Catalog {
   Interned<std::vector<Copy>> versions{};
   uint64_t shuffle = 0;  // if set, events are tried in an order that it decides
   bool tries_in_order = false;  // see Model::keep_order()
+  bool tries_guide = false;     // see Model::follow_guide()
   size_t explained_round = SIZE_MAX;
   std::vector<std::string> expected{};  // what the model would have accepted in that round
 };
