@@ -110,8 +110,13 @@ struct Shard::Wakeup {
   bool lend_turn(std::vector<Task>& batch, const SpareThread* visitor = nullptr);
   /// Moves the inbox in front of the local mail. Returns false, and leaves it alone, if it has mail
   /// that is not the visitor's. That is for the shard's own thread, because a task from outside may
-  /// wait for the other shards, as recovery does.
+  /// wait for the other shards, as recovery does. The caller must run what it has taken, because
+  /// the shard's own thread would run later mail first.
   bool take_mail_of(const SpareThread* visitor);
+  bool has_mail() {
+    const std::lock_guard lock(mutex);
+    return !inbox.empty();
+  }
   /// Tries lend_turn() of the recipient, if this shard can spare the time.
   bool borrow_turn(Outbox& box) {
     return may_borrow && !has_work() && !signalled.load(std::memory_order_relaxed) &&
@@ -204,23 +209,24 @@ bool Shard::Wakeup::lend_turn(std::vector<Task>& batch, const SpareThread* visit
   may_borrow = visitor != nullptr;
   if (!visitor) shard.local_mail_.swap(batch);
   const int64_t ns_max = visitor ? visitor->turns_ns_max_ : kBorrowedNsMax;
-  bool is_quiet = true;
-  for (int n = 0; has_work() && !shard.stopping_; ++n) {
+  for (int n = 0; (has_work() || (visitor && has_mail())) && !shard.stopping_; ++n) {
     shard.refresh_now();
     // A further turn is as good as one of the shard's own thread if it has no input to miss.
-    if (n >= kBorrowedTurnsMax &&
-        (!visitor || !is_quiet || n == kQuietTurnsMax || shard.local_mail_.empty() ||
-         shard.steady_now_.ns - began.ns > ns_max || poller.has_events()))
+    const bool is_further = n >= kBorrowedTurnsMax;
+    if (is_further && (!visitor || n == kQuietTurnsMax ||
+                       shard.steady_now_.ns - began.ns > ns_max || poller.has_events()))
       break;
+    const bool is_quiet = n == 0 || (visitor && take_mail_of(visitor));
+    if (!has_work() || (is_further && (!is_quiet || shard.local_mail_.empty()))) break;
     run_local_mail();
     shard.end_turn();
-    is_quiet = visitor && take_mail_of(visitor);
   }
   set_timer();
   current_shard = borrower;
   const bool unfinished = has_work() || shard.stopping_;
   borrow_pause.note_turn(began, shard.clock_.steady_now(), ns_max);
   lock.unlock();
+  if (visitor && has_mail()) signal();  // The visitor's own mail has woken nobody.
   if (unfinished) poller.wake();
   return true;
 }
@@ -280,9 +286,8 @@ Poller& Shard::poller() { return wakeup_->poller; }
 bool Shard::is_at_rest() {
   Wakeup& own = *wakeup_;
   const std::unique_lock lock(own.ownership.mutex, std::try_to_lock);
-  if (!lock || !own.ownership.vacant || own.has_work() || own.poller.has_events()) return false;
-  const std::lock_guard inbox_lock(own.mutex);
-  return own.inbox.empty();
+  return lock && own.ownership.vacant && !own.has_work() && !own.poller.has_events() &&
+         !own.has_mail();
 }
 
 void Shard::post(Task task) {

@@ -208,6 +208,33 @@ TEST_F(BorrowedTurn, ASpareThreadGivesUpAShardThatHasOtherMail) {
   EXPECT_TRUE(comes_true());
 }
 
+/// In its second turn, the spare thread also borrows the other shard, which answers slowly.
+TEST_F(BorrowedTurn, MailThatASpareThreadLeavesBehindIsNeitherOvertakenNorForgotten) {
+  for (int round = 0; round < 200; ++round) {
+    std::latch sent(1), arrived(1), ended(1);
+    const auto answer = [&] {
+      to.shard.post([&] { arrived.count_down(); });
+      clock.ns += 10'000'000;
+      sent.count_down();
+    };
+    const auto later_mail = [&] {
+      EXPECT_TRUE(arrived.try_wait());
+      ended.count_down();
+    };
+    // The pause after a long turn belongs to the thread, and must not outlast this test's clock.
+    std::thread([&] {
+      ASSERT_TRUE(
+          in_turn_of_spare_thread([&] { to.shard.post([&] { from.shard.post(answer); }); }));
+      sent.wait();
+      if (round % 2 == 0) arrived.wait();
+      from.shard.post([&] { to.shard.post(later_mail); });
+      ended.wait();
+    }).join();
+    ASSERT_FALSE(HasFatalFailure());
+    arrived.wait();
+  }
+}
+
 TEST_F(BorrowedTurn, ATaskForTheRestRunsWhenASpareThreadEnds) {
   int runs = 0;
   {
