@@ -33,6 +33,9 @@ def fail_all(broker, count):
     wire.flush()
     until(lambda: broker.api("queues/%2F/mail")["messages_delayed"] == count, "not all messages wait")
     wire.close()
+    # The queue stores things in order, so this confirm says that the rejections will survive a kill.
+    broker.request("POST", "/api/exchanges/%2F/amq.default/publish",
+                   {"routing_key": "mail", "payload": "", "payload_encoding": "string", "properties": {}})
 
 
 def longest_wait_s(broker, work):
