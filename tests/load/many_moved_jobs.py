@@ -1,6 +1,6 @@
 """Moves very many planned jobs between two brokers of 256 MiB each, and then exports and imports them.
 
-docs/performance.md has the times of `TARRY_TEST_JOBS=1000000 tools/test -n 0 -s tests/load/many_moved_jobs.py`.
+`TARRY_TEST_JOBS=1000000 tools/test -n 0 -s tests/load/many_moved_jobs.py` prints the times for a million jobs.
 """
 import os
 import random
