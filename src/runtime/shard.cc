@@ -353,7 +353,8 @@ void Shard::flush_outboxes() {
 
 bool Shard::take_mail() {
   bool any = false;
-  if (wakeup_->signalled.exchange(false, std::memory_order_acq_rel)) {
+  const bool is_visited = wakeup_->visitors > 0;  // A visitor's mail comes without a signal.
+  if (wakeup_->signalled.exchange(false, std::memory_order_acq_rel) || is_visited) {
     std::lock_guard lock(wakeup_->mutex);
     mail_.swap(wakeup_->inbox);
   }

@@ -9,10 +9,10 @@
 namespace tarry {
 namespace {
 
-/// The first task, and the one that it posts, may run in a turn that polled its sockets too early.
-/// The next turn reads the sockets and sends the results to other shards at its end. The third
-/// post therefore runs after all of that.
-constexpr int kOwnPosts = 3;
+/// The first two tasks may run in borrowed turns, which read no sockets, and the third in a turn
+/// that polled its sockets too early. The next turn reads them and sends the results to other
+/// shards at its end. The fourth post therefore runs after all of that.
+constexpr int kOwnPosts = 4;
 
 void wait_turns(Shard& shard, int posts_left, Task then) {
   shard.post([&shard, posts_left, then = std::make_unique<Task>(std::move(then))] {
